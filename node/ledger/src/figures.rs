@@ -92,10 +92,4 @@ impl Figures {
         let [.., requests, input, output, total, cost_nano_usd] = self.0;
         Change { requests, input, output, total, cost_nano_usd }
     }
-
-    pub(crate) fn add(&mut self, other: &Self) {
-        for (sum, more) in self.0.iter_mut().zip(other.0) {
-            *sum = sum.saturating_add(more);
-        }
-    }
 }

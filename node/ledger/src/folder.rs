@@ -4,6 +4,7 @@
 //! ledger/volumes/<digest>.parquet     what the state names, and nothing else: other programs may sum the folder up
 //! ledger/offered/<digest>.parquet     written or fetched, and not in `volumes` yet
 //! ledger/summaries/<digest>.parquet   made here from the volume, and made again when absent
+//! ledger/rollups/<digest>.parquet     the same of a month's volumes
 //! ```
 
 use std::fs::{self, File};
@@ -12,15 +13,17 @@ use std::path::{Path, PathBuf};
 
 use tollgate_cluster::state::archive::Digest;
 
+use crate::rollup::{PART_ROWS, Rollup};
 use crate::volume;
 
 const VOLUMES: &str = "volumes";
 const OFFERED: &str = "offered";
 const SUMMARIES: &str = "summaries";
+const ROLLUPS: &str = "rollups";
 /// Volumes travel between nodes in pieces of this size.
 const PIECE_BYTES: u64 = 512 << 10;
 
-/// See the module's text. One thread writes to it.
+/// See the module's text. One thread writes rollups, and one the rest.
 #[derive(Clone, Debug)]
 pub struct Folder(PathBuf);
 
@@ -43,6 +46,26 @@ impl Folder {
 
     pub(crate) fn summary(&self, digest: Digest) -> PathBuf {
         self.path(SUMMARIES, digest)
+    }
+
+    pub(crate) fn rollup(&self, name: Digest) -> PathBuf {
+        self.path(ROLLUPS, name)
+    }
+
+    pub(crate) fn roll_up(&self, rollup: &Rollup) -> io::Result<()> {
+        let volumes: Vec<PathBuf> = rollup.volumes.iter().map(|one| self.volume(*one)).collect();
+        self.write_as("partial-rollup", &self.rollup(rollup.name), |file| {
+            Ok(volume::rollup(&volumes, PART_ROWS, file)?)
+        })
+    }
+
+    /// Removes all others: a late volume gives its month a new one.
+    pub(crate) fn keep_rollups(&self, wanted: &[Rollup]) {
+        let files =
+            fs::read_dir(self.0.join(ROLLUPS)).into_iter().flatten().flatten().map(|file| file.path());
+        for old in files.filter(|path| wanted.iter().all(|one| self.rollup(one.name) != *path)) {
+            let _tried_with_the_next = fs::remove_file(old);
+        }
     }
 
     /// Keeps a file. It survives a power cut when this returns.
@@ -95,10 +118,19 @@ impl Folder {
     }
 
     fn write(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
+        self.write_as("partial", path, |mut file| file.write_all(bytes))
+    }
+
+    fn write_as(
+        &self,
+        partial: &str,
+        path: &Path,
+        content: impl FnOnce(&File) -> io::Result<()>,
+    ) -> io::Result<()> {
         fs::create_dir_all(&self.0)?;
-        let partial = self.0.join("partial");
-        let mut file = File::create(&partial)?;
-        let written = file.write_all(bytes).and_then(|()| file.sync_all());
+        let partial = self.0.join(partial);
+        let file = File::create(&partial)?;
+        let written = content(&file).and_then(|()| file.sync_all());
         // On a full disk, the journal needs the room more.
         written.inspect_err(|_| drop(fs::remove_file(&partial)))?;
         rename(&partial, path)

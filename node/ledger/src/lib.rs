@@ -18,6 +18,7 @@ pub mod folder;
 pub mod incidents;
 pub mod outbound;
 pub mod query;
+mod rollup;
 pub mod survey;
 pub mod threads;
 pub mod volume;

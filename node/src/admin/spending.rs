@@ -3,13 +3,11 @@
 mod asked;
 mod lines;
 
-use std::cmp::Reverse;
-
 use http::StatusCode;
 use serde_json::json;
 use tollgate_cluster::wallet::clock;
 use tollgate_crds::Snapshot;
-use tollgate_ledger::query::{Filter, Found, Line, Query, Unanswered, time};
+use tollgate_ledger::query::{Filter, Found, Query, Unanswered, time};
 use tollgate_ratelimit::ledger::rows::Column;
 
 use super::answers::{Denied, typed};
@@ -33,13 +31,10 @@ pub(super) async fn ledger(admin: &Admin, query: Option<&str>) -> Result<Answer,
             .map_err(|why| Denied::unavailable(format!("no current answer: {why}; {hint}")))?;
         json!("current")
     };
-    let mut found = query.run(&history.archiver).map_err(|why| match why {
+    let found = query.run(&history.archiver).map_err(|why| match why {
         Unanswered::TooLarge(why) => Denied::bad(why),
         Unanswered::Unavailable(why) => Denied::unavailable(why),
     })?;
-    if let Some(top) = asked.top {
-        found.lines = costliest(&found.lines, top);
-    }
     let rows = found.lines.iter().map(|line| lines::described(query, line));
     if asked.is_csv {
         let columns = lines::csv_columns(query);
@@ -68,18 +63,6 @@ fn joined(mut text: String, lines: impl Iterator<Item = String>, between: &str) 
         }
     }
     Ok(text + "\n")
-}
-
-/// All periods of the groups that cost most.
-fn costliest(lines: &[Line], top: usize) -> Vec<Line> {
-    let mut groups: Vec<&[Line]> = lines.chunk_by(|one, next| one.values().eq(next.values())).collect();
-    groups.sort_by_cached_key(|group| {
-        let rows = group.iter().map(|line| line.figures.row());
-        Reverse(rows.fold((0, 0), |(cost, tokens), row| {
-            (row.cost_nano_usd.saturating_add(cost), row.usage.total.saturating_add(tokens))
-        }))
-    });
-    groups.into_iter().take(top).flatten().cloned().collect()
 }
 
 /// What a reader has to know to read the figures right.

@@ -13,8 +13,8 @@ use tollgate_cluster::state::history::Record;
 pub use self::close::VOLUME_ROWS;
 use crate::cluster::{Cluster, Question};
 use crate::folder::Folder;
-use crate::threads;
 use crate::volume::Consumers;
+use crate::{rollup, threads};
 
 const ROUND: Duration = Duration::from_millis(500);
 /// Whoever needs a volume that is not here yet waits so long.
@@ -46,7 +46,7 @@ pub struct Archiver {
 }
 
 impl Archiver {
-    /// Starts its thread.
+    /// Starts its threads.
     pub fn start(setup: Setup) -> Result<Arc<Self>, String> {
         let (mut closer, mut fetcher) = (close::Closer::default(), fetch::Fetcher::new(&setup));
         let archiver = Arc::new(Self { setup, is_missed: AtomicBool::new(false) });
@@ -60,6 +60,7 @@ impl Archiver {
             }
             closer.round(&own.setup).and(fetcher.round(&own.setup))
         })?;
+        rollup::start(Arc::clone(&archiver))?;
         Ok(archiver)
     }
 

@@ -18,13 +18,14 @@ pub use self::time::Period;
 use crate::archiver::Archiver;
 use crate::cluster::Cluster;
 use crate::folder::Folder;
+use crate::rollup::{self, Rollup};
 use crate::threads::gently;
 use crate::volume::{self, Consumers};
 
 /// So many rows are copied while nothing is applied: less than a millisecond.
 const PIECE_ROWS: usize = 2_000;
 /// A query with more lines is given up. They take about 600 MB.
-const MOST_LINES: usize = 2_010_000;
+pub(crate) const MOST_LINES: usize = 2_010_000;
 /// So is one that takes longer.
 pub const LONGEST: Duration = Duration::from_mins(5);
 
@@ -41,6 +42,8 @@ pub struct Query {
     pub period: Option<Period>,
     /// Where days and months begin.
     pub zone: TimeZone,
+    /// Only so many groups: those that cost most.
+    pub top: Option<usize>,
     /// Whether an answer is wanted though this node lacks volumes.
     pub may_be_partial: bool,
 }
@@ -73,6 +76,7 @@ impl Default for Query {
             group_by: Vec::new(),
             period: None,
             zone: TimeZone::UTC,
+            top: None,
             may_be_partial: false,
         }
     }
@@ -81,7 +85,7 @@ impl Default for Query {
 impl Query {
     /// Answers it from this node's replica and folder.
     pub fn run(&self, archiver: &Archiver) -> Result<Found, Unanswered> {
-        let (setup, begun) = (&archiver.setup, Instant::now());
+        let setup = &archiver.setup;
         let consumers = (setup.consumers)().unwrap_or_default();
         let (mut sums, Archive { volumes, closing }) = loop {
             if let Some(read) = self.table(&setup.cluster, &consumers) {
@@ -92,6 +96,7 @@ impl Query {
             let mut cursor = Cursor::default();
             while sums.add(&closing.rows.entries(&mut cursor, PIECE_ROWS), &consumers) {}
         }
+        let rollups = rollup::wanted(&volumes);
         let mut volumes: Vec<Volume> =
             volumes.iter().filter(|one| self.overlaps((one.first_hour, one.end_hour))).copied().collect();
         let missing = archiver.missing(volumes.clone());
@@ -103,13 +108,49 @@ impl Query {
             )));
         }
         volumes.retain(|one| !missing.contains(one));
-        for volume in &volumes {
-            self.add_volume(&setup.folder, volume, &mut sums).map_err(Unanswered::Unavailable)?;
+        let found = gently(|| {
+            let added = self.add_files(&setup.folder, (&rollups, volumes), &mut sums);
+            Ok(added.map(|()| Found {
+                is_coarse: sums.is_coarse,
+                lines: sums.lines().collect(),
+                missing: missing.len(),
+            }))
+        });
+        found.map_err(Unanswered::Unavailable)?
+    }
+
+    fn add_files(
+        &self,
+        folder: &Folder,
+        (rollups, mut volumes): (&[Rollup], Vec<Volume>),
+        sums: &mut Sums<'_>,
+    ) -> Result<(), Unanswered> {
+        let begun = Instant::now();
+        let check = |sums: &Sums<'_>| {
             if sums.count() > MOST_LINES || begun.elapsed() > LONGEST {
                 return Err(Unanswered::TooLarge("the query has over 2 million lines or takes over 5 minutes: ask for a shorter time, or group by less".to_owned()));
             }
+            Ok(())
+        };
+        for rollup in
+            rollups.iter().filter(|rollup| self.takes(rollup) && folder.rollup(rollup.name).exists())
+        {
+            let path = folder.rollup(rollup.name);
+            if let Err(why) = volume::scan(&path, self, sums) {
+                let _it_is_made_again = std::fs::remove_file(&path);
+                return Err(Unanswered::Unavailable(format!(
+                    "rollup {} can't be read: {why}; ask again",
+                    rollup.name
+                )));
+            }
+            volumes.retain(|volume| !rollup.volumes.contains(&volume.digest));
+            check(sums)?;
         }
-        Ok(Found { is_coarse: sums.is_coarse, lines: sums.lines(), missing: missing.len() })
+        for volume in &volumes {
+            self.add_volume(folder, volume, sums).map_err(Unanswered::Unavailable)?;
+            check(sums)?;
+        }
+        Ok(())
     }
 
     /// The sums of the ledger's table, and the archive that goes with it. None where its rows moved meanwhile.
@@ -132,15 +173,24 @@ impl Query {
         Volume { digest, .. }: &Volume,
         sums: &mut Sums<'_>,
     ) -> Result<(), String> {
-        let mut fields = self.group_by.iter().chain(self.filters.iter().map(|filter| &filter.field));
-        let is_personal = fields.any(|field| field.column().is_personal());
-        let summary = Some(folder.summary(*digest)).filter(|path| !is_personal && path.exists());
+        let summary = Some(folder.summary(*digest)).filter(|path| !self.is_personal() && path.exists());
         let path = summary.unwrap_or_else(|| folder.volume(*digest));
-        gently(|| volume::scan(&path, self, sums).map_err(|error| error.to_string())).map_err(|why| {
+        volume::scan(&path, self, sums).map_err(|why| {
             folder.drop_summary(*digest);
-            let why = folder.verified(*digest).map_or_else(|error| error.to_string(), |_| why);
+            let why = folder.verified(*digest).map_or_else(|error| error.to_string(), |_| why.to_string());
             format!("volume {digest} can't be read: {why}; ask again")
         })
+    }
+
+    fn is_personal(&self) -> bool {
+        let mut fields = self.group_by.iter().chain(self.filters.iter().map(|filter| &filter.field));
+        fields.any(|field| field.column().is_personal())
+    }
+
+    /// Whether it asks for all of a rollup's time, and does not divide that.
+    fn takes(&self, Rollup { hours: (first, end), .. }: &Rollup) -> bool {
+        let is_whole = self.period.is_none_or(|period| *end <= period.around(*first, &self.zone).1);
+        self.is_personal() && self.hours.0 <= *first && *end <= self.hours.1 && is_whole
     }
 
     const fn overlaps(&self, (first, end): (u32, u32)) -> bool {

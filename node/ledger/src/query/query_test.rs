@@ -92,13 +92,52 @@ fn volumes_answer_as_their_tables_did() {
         let (mut of_table, mut of_volume) = (Sums::new(&query), Sums::new(&query));
         of_table.add(&entries, &nobody);
         query.add_volume(&folder, &volume, &mut of_volume).unwrap();
-        let lines = of_volume.lines();
-        assert_eq!(lines, of_table.lines(), "{name}={pattern}");
+        let lines: Vec<Line> = of_volume.lines().collect();
+        assert_eq!(lines, of_table.lines().collect::<Vec<_>>(), "{name}={pattern}");
         assert_eq!(
             lines.iter().map(|line| line.figures.row().requests).sum::<u64>(),
             u64::from(requests),
             "{name}={pattern}"
         );
+    }
+}
+
+#[test]
+fn a_rollup_answers_as_its_volumes_do() {
+    let data = tempfile::tempdir().unwrap();
+    let folder = Folder::within(data.path());
+    // January 1970 has 744 hours. One consumer has half of the rows, for many end users.
+    let volumes = [2, 100, 300, 700, 735, 800].map(|hour| {
+        let mut rows = Rows::default();
+        rows.archive();
+        for at in hour..hour + 4_000 {
+            let (user, model) = (format!("u{}", at / 4), format!("m{}", at % 3));
+            let (consumer, end_user) = if at % 2 == 0 { (&*user, "") } else { ("u5", &*user) };
+            let texts = [consumer, "k", "", end_user, "o", "t", &model, "a/b", "s", "a/r", "eu", ""];
+            rows.add(&RowKey::detailed(&texts, hour + at % 5), &figures().0);
+        }
+        let (volume, bytes) = volume::write(&rows, 0, &Consumers::default()).unwrap();
+        folder.offer(volume.digest, &bytes).and_then(|()| folder.commit(volume.digest)).unwrap();
+        volume
+    });
+    assert!(rollup::wanted(&volumes[..4]).is_empty(), "the month is not over");
+    let rollups = rollup::wanted(&volumes);
+    assert_eq!(rollups.iter().map(|one| one.volumes.len()).collect::<Vec<_>>(), [3]);
+    folder.roll_up(&rollups[0]).unwrap();
+    for (hours, period, zone, is_taken) in [
+        ((0, 999), None, "UTC", true),
+        ((0, 999), Some(Period::Month), "Pacific/Auckland", true),
+        ((0, 999), Some(Period::Day), "UTC", false),
+        ((200, 999), None, "UTC", false),
+    ] {
+        let group_by = ["consumer", "end_user", "model"].map(|name| Field::named(name).unwrap()).to_vec();
+        let query = Query { hours, group_by, period, zone: time::zone(zone).unwrap(), ..Query::default() };
+        let [with, without] = [&rollups[..], &[]].map(|rollups| {
+            let mut sums = Sums::new(&query);
+            query.add_files(&folder, (rollups, volumes.to_vec()), &mut sums).unwrap();
+            sums.lines().collect::<Vec<_>>()
+        });
+        assert!(with == without && query.takes(&rollups[0]) == is_taken, "{query:?}");
     }
 }
 

@@ -1,12 +1,14 @@
 //! The lines of an answer while rows are added to them. Nothing is allocated for a row whose line is known.
 
+use std::cmp::{Ordering, Reverse};
 use std::hash::BuildHasher as _;
+use std::ops::Range;
 
 use hashbrown::{DefaultHashBuilder, HashMap, HashTable};
 use tollgate_ratelimit::ledger::rows::{Entry, Texts};
 
 use super::Query;
-use crate::figures::Figures;
+use crate::figures::{Figures, NAMES};
 use crate::volume::{Consumers, Flat};
 
 /// Ends each value of a line. No UTF-8 text has this byte.
@@ -26,13 +28,26 @@ pub struct Line {
 
 pub(crate) struct Sums<'q> {
     query: &'q Query,
-    lines: Vec<Line>,
+    heads: Vec<Head>,
+    /// The values of all lines, one after the other.
+    values: Vec<u8>,
+    /// Each figure by line. Most are 0 in all rows, and take no room.
+    figures: [Vec<i64>; NAMES.len()],
     places: HashTable<usize>,
+    /// The line of the row before: volumes are sorted.
+    last: usize,
     hasher: DefaultHashBuilder,
     /// The period that each hour lies in.
     periods: HashMap<u32, (u32, u32)>,
     buffer: Vec<u8>,
     pub(super) is_coarse: bool,
+}
+
+/// A line without its figures.
+struct Head {
+    values: Range<usize>,
+    hours: (u32, u32),
+    last_hour: u32,
 }
 
 impl Line {
@@ -47,7 +62,10 @@ impl<'q> Sums<'q> {
     pub(crate) fn new(query: &'q Query) -> Self {
         Self {
             query,
-            lines: Vec::new(),
+            heads: Vec::new(),
+            values: Vec::new(),
+            figures: Default::default(),
+            last: 0,
             places: HashTable::new(),
             hasher: DefaultHashBuilder::default(),
             periods: HashMap::new(),
@@ -62,7 +80,9 @@ impl<'q> Sums<'q> {
             if self.query.filters.iter().all(|filter| filter.takes(texts[filter.field.column() as usize]))
                 && let Some(line) = self.place(&texts, hours)
             {
-                self.figures(line).add(&figures);
+                for (at, more) in figures.0.into_iter().enumerate().filter(|(_, more)| *more != 0) {
+                    self.add_figure(at, [(line, more)]);
+                }
             }
         }
         !entries.is_empty()
@@ -70,7 +90,7 @@ impl<'q> Sums<'q> {
 
     /// The line of a row that has passed the filters. None where it is of another time.
     pub(crate) fn place(&mut self, texts: &Texts<'_>, (first, end): (u32, u32)) -> Option<usize> {
-        let Self { query, lines, places, hasher, periods, buffer, is_coarse } = self;
+        let Self { query, heads, values, places, last, hasher, periods, buffer, is_coarse, .. } = self;
         if !query.overlaps((first, end)) {
             return None;
         }
@@ -85,37 +105,73 @@ impl<'q> Sums<'q> {
             buffer.extend_from_slice(field.value(texts[field.column() as usize]).as_bytes());
             buffer.push(END);
         }
-        let hash = hasher.hash_one((&buffer[..], hours));
-        if let Some(at) = places.find(hash, |at| lines[*at].hours == hours && *lines[*at].values == **buffer)
-        {
-            lines[*at].last_hour = lines[*at].last_hour.max(first);
-            return Some(*at);
+        let is_it = |head: &Head| head.hours == hours && values[head.values.clone()] == **buffer;
+        if !heads.get(*last).is_some_and(is_it) {
+            let hash = hasher.hash_one((&buffer[..], hours));
+            *last = places.find(hash, |at| is_it(&heads[*at])).copied().unwrap_or(heads.len());
+            if *last == heads.len() {
+                heads.push(Head {
+                    values: values.len()..values.len() + buffer.len(),
+                    hours,
+                    last_hour: first,
+                });
+                values.extend_from_slice(buffer);
+                places.insert_unique(hash, *last, |at| {
+                    hasher.hash_one((&values[heads[*at].values.clone()], heads[*at].hours))
+                });
+            }
         }
-        lines.push(Line { values: buffer[..].into(), hours, last_hour: first, figures: Figures::default() });
-        places.insert_unique(hash, lines.len() - 1, |at| {
-            hasher.hash_one((&*lines[*at].values, lines[*at].hours))
-        });
-        Some(lines.len() - 1)
+        heads[*last].last_hour = heads[*last].last_hour.max(first);
+        Some(*last)
     }
 
-    pub(crate) fn figures(&mut self, line: usize) -> &mut Figures {
-        &mut self.lines[line].figures
+    /// Adds to one figure of these lines.
+    pub(crate) fn add_figure(&mut self, figure: usize, lines: impl IntoIterator<Item = (usize, i64)>) {
+        let sums = &mut self.figures[figure];
+        sums.resize(self.heads.len(), 0);
+        for (line, more) in lines {
+            sums[line] = sums[line].saturating_add(more);
+        }
     }
 
-    pub(super) const fn count(&self) -> usize {
-        self.lines.len()
+    pub(crate) const fn count(&self) -> usize {
+        self.heads.len()
     }
 
-    pub(crate) fn lines(mut self) -> Vec<Line> {
+    /// Ordered by their values, then by time. Of the top groups, the costliest first.
+    pub(crate) fn lines(&self) -> impl Iterator<Item = Line> {
+        let mut order: Vec<usize> = (0..self.count()).collect();
+        order.sort_by(|one, other| self.compare(*one, *other)); // It finds the runs that sorted volumes leave.
+        if let Some(top) = self.query.top {
+            let mut groups: Vec<&[usize]> =
+                order.chunk_by(|one, next| self.values(*one) == self.values(*next)).collect();
+            groups.sort_by_cached_key(|group| {
+                Reverse(group.iter().map(|line| self.figures(*line).row()).fold(
+                    (0, 0),
+                    |(cost, tokens), row| {
+                        (row.cost_nano_usd.saturating_add(cost), row.usage.total.saturating_add(tokens))
+                    },
+                ))
+            });
+            order = groups.into_iter().take(top).flatten().copied().collect();
+        }
+        order.into_iter().map(|at| {
+            let Head { hours, last_hour, .. } = self.heads[at];
+            Line { values: self.values(at).into(), hours, last_hour, figures: self.figures(at) }
+        })
+    }
+
+    fn compare(&self, one: usize, other: usize) -> Ordering {
         // With the end of a value as the lowest byte, `a` comes before `ab`.
-        let lowered = |byte: &u8| byte.wrapping_add(1);
-        self.lines.sort_unstable_by(|one, other| {
-            one.values
-                .iter()
-                .map(lowered)
-                .cmp(other.values.iter().map(lowered))
-                .then(one.hours.cmp(&other.hours))
-        });
-        self.lines
+        let lowered = |line| self.values(line).iter().map(|byte| byte.wrapping_add(1));
+        lowered(one).cmp(lowered(other)).then(self.heads[one].hours.cmp(&self.heads[other].hours))
+    }
+
+    fn values(&self, line: usize) -> &[u8] {
+        &self.values[self.heads[line].values.clone()]
+    }
+
+    fn figures(&self, line: usize) -> Figures {
+        Figures(self.figures.each_ref().map(|sums| sums.get(line).copied().unwrap_or(0)))
     }
 }

@@ -13,8 +13,8 @@ use tollgate_crds::Consumer;
 use tollgate_ratelimit::ledger::rows::{Column, Entry, Texts};
 
 pub(crate) use self::read::scan;
-pub(crate) use self::write::summary;
 pub use self::write::write;
+pub(crate) use self::write::{rollup, summary};
 use crate::figures::Figures;
 
 /// The text columns come first, then `start`, `until` and `prices`, then the figures.

@@ -8,26 +8,72 @@ use parquet::data_type::{ByteArray, ByteArrayType, DataType, Int64Type};
 use parquet::errors::{ParquetError, Result};
 use parquet::file::metadata::{ColumnChunkMetaData, RowGroupMetaData};
 use parquet::file::reader::{FileReader, RowGroupReader, SerializedFileReader};
-use tollgate_ratelimit::ledger::rows::Texts;
+use tollgate_ratelimit::ledger::rows::{Column, Texts};
 
 use super::{FIGURES, HOUR_MS, START, UNTIL};
 use crate::figures::NAMES;
 use crate::query::sums::Sums;
-use crate::query::{Filter, Query};
+use crate::query::{Filter, MOST_LINES, Query};
+
+/// A consumer and an end user.
+pub(crate) type Caller = (ByteArray, ByteArray);
+pub(crate) type Callers<'a> = (Option<&'a Caller>, Option<&'a Caller>);
 
 /// Adds the rows of a volume or a summary that the query asks for.
 pub(crate) fn scan(path: &Path, query: &Query, sums: &mut Sums<'_>) -> Result<()> {
+    scan_callers(path, query, (None, None), sums)
+}
+
+/// The same for callers from the first of these up to, but without, the second.
+pub(crate) fn scan_callers(
+    path: &Path,
+    query: &Query,
+    (from, until): Callers<'_>,
+    sums: &mut Sums<'_>,
+) -> Result<()> {
     let file = File::open(path)?;
     let reader = SerializedFileReader::new(file.try_clone()?)?;
     for (at, group) in reader.metadata().row_groups().iter().enumerate() {
         if group.num_columns() < FIGURES + NAMES.len() {
             return Err(ParquetError::General("it lacks columns".to_owned()));
         }
-        if query.filters.iter().all(|filter| may_match(filter, group, &file)) {
-            add(&*reader.get_row_group(at)?, query, sums)?;
+        if sums.count() > MOST_LINES {
+            break; // The caller gives up.
         }
+        let is_outside = bounds(group.column(Column::Consumer as usize)).is_some_and(|(least, most)| {
+            from.is_some_and(|from| most < from.0.data()) || until.is_some_and(|until| until.0.data() < least)
+        });
+        if is_outside || !query.filters.iter().all(|filter| may_match(filter, group, &file)) {
+            continue;
+        }
+        let mut rows: Vec<usize> = (0..usize::try_from(group.num_rows())?).collect();
+        let group = reader.get_row_group(at)?;
+        if from.or(until).is_some() {
+            let all = callers_of(&*group)?;
+            rows.retain(|row| {
+                from.is_none_or(|from| *from <= all[*row]) && until.is_none_or(|until| all[*row] < *until)
+            });
+        }
+        add(&*group, rows, query, sums)?;
     }
     Ok(())
+}
+
+/// The caller of each so-manieth row.
+pub(crate) fn callers(path: &Path, step: usize) -> Result<Vec<Caller>> {
+    let (reader, mut some) = (SerializedFileReader::new(File::open(path)?)?, Vec::new());
+    // Copies, so that their pages are freed.
+    let own = |value: ByteArray| ByteArray::from(value.data().to_vec());
+    for at in 0..reader.num_row_groups() {
+        let all = callers_of(&*reader.get_row_group(at)?)?.into_iter();
+        some.extend(all.step_by(step).map(|(consumer, end_user)| (own(consumer), own(end_user))));
+    }
+    Ok(some)
+}
+
+fn callers_of(group: &dyn RowGroupReader) -> Result<Vec<Caller>> {
+    let column = |column: Column| values::<ByteArrayType>(group, column as usize);
+    Ok(column(Column::Consumer)?.into_iter().zip(column(Column::EndUser)?).collect())
 }
 
 fn may_match(filter: &Filter, group: &RowGroupMetaData, file: &File) -> bool {
@@ -43,8 +89,7 @@ fn bounds(chunk: &ColumnChunkMetaData) -> Option<(&[u8], &[u8])> {
     statistics.min_bytes_opt().zip(statistics.max_bytes_opt())
 }
 
-fn add(group: &dyn RowGroupReader, query: &Query, sums: &mut Sums<'_>) -> Result<()> {
-    let mut rows: Vec<usize> = (0..usize::try_from(group.metadata().num_rows())?).collect();
+fn add(group: &dyn RowGroupReader, mut rows: Vec<usize>, query: &Query, sums: &mut Sums<'_>) -> Result<()> {
     for filter in &query.filters {
         let values = values::<ByteArrayType>(group, filter.field.column() as usize)?;
         rows.retain(|row| filter.takes(text(&values[*row])));
@@ -69,13 +114,9 @@ fn add(group: &dyn RowGroupReader, query: &Query, sums: &mut Sums<'_>) -> Result
     let figures = (0..NAMES.len()).filter(|at| {
         !lines.is_empty() && bounds(group.metadata().column(FIGURES + at)) != Some((zero, zero))
     });
-    let figures =
-        figures.map(|at| Ok((at, values::<Int64Type>(group, FIGURES + at)?))).collect::<Result<Vec<_>>>()?;
-    for (row, line) in lines {
-        let sum = &mut sums.figures(line).0;
-        for (at, values) in &figures {
-            sum[*at] = sum[*at].saturating_add(values[row]);
-        }
+    for at in figures {
+        let values = values::<Int64Type>(group, FIGURES + at)?;
+        sums.add_figure(at, lines.iter().map(|(row, line)| (*line, values[*row])));
     }
     Ok(())
 }

@@ -1,6 +1,8 @@
 //! Rows to Parquet, one row group at a time.
 
-use std::path::Path;
+use std::fs::File;
+use std::io::Write;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use parquet::basic::{Compression, ZstdLevel};
@@ -13,11 +15,12 @@ use parquet::schema::parser::parse_message_type;
 use tollgate_cluster::state::archive::Volume;
 use tollgate_ratelimit::ledger::rows::{Column, Cursor, Rows, Texts};
 
+use super::read::{callers, scan_callers};
 use super::{Consumers, Flat, HOUR_MS, scan};
 use crate::figures::NAMES;
 use crate::folder::digest;
 use crate::query::sums::Sums;
-use crate::query::{Field, Period, Query};
+use crate::query::{Field, MOST_LINES, Period, Query};
 
 /// A query for one caller decodes so many rows of a volume.
 const GROUP_ROWS: usize = 8_192;
@@ -30,7 +33,7 @@ pub fn write(rows: &Rows, number: usize, consumers: &Consumers) -> Result<(Volum
     let mut sorted: Vec<_> =
         entries.iter().map(|entry| (entry.texts()[Column::Consumer as usize], entry)).collect();
     sorted.sort_by_key(|(consumer, _)| *consumer);
-    let mut file = begin(Some(number))?;
+    let mut file = begin(Vec::new(), Some(number))?;
     for some in sorted.chunks(GROUP_ROWS) {
         let flat: Vec<_> = some.iter().map(|(_, entry)| consumers.flat(entry)).collect();
         group(&mut file, &flat, some.iter().map(|(_, entry)| entry.row.prices.into()))?;
@@ -56,21 +59,57 @@ pub(crate) fn summary(volume: &Path) -> Result<Vec<u8>> {
     };
     let mut sums = Sums::new(&query);
     scan(volume, &query, &mut sums)?;
-    let mut file = begin(None)?;
-    for some in sums.lines().chunks(GROUP_ROWS) {
-        let flat = some.iter().map(|line| {
-            let mut texts = Texts::default();
-            for (column, value) in columns().zip(line.values()) {
-                texts[column as usize] = value;
-            }
-            Flat { texts, hours: line.hours, figures: line.figures }
-        });
-        group(&mut file, &flat.collect::<Vec<_>>(), some.iter().map(|_| 0))?;
-    }
+    let mut file = begin(Vec::new(), None)?;
+    lines(&mut file, &query, &sums)?;
     file.into_inner()
 }
 
-fn begin(number: Option<usize>) -> Result<SerializedFileWriter<Vec<u8>>> {
+/// Writes the sums of these volumes over their whole time, by all columns. A row's hour is the last that it has something of.
+/// Callers are taken in ranges of about `part_rows` rows, which bounds the memory.
+pub(crate) fn rollup(volumes: &[PathBuf], part_rows: usize, to: &File) -> Result<()> {
+    const SAMPLES_A_PART: usize = 512;
+    let mut samples = Vec::new();
+    for volume in volumes {
+        samples.extend(callers(volume, part_rows.div_ceil(SAMPLES_A_PART))?);
+    }
+    samples.sort_by(|one, other| (one.0.data(), one.1.data()).cmp(&(other.0.data(), other.1.data())));
+    let mut ends: Vec<_> = samples.iter().step_by(SAMPLES_A_PART).skip(1).map(Some).chain([None]).collect();
+    ends.dedup();
+    let query = Query { group_by: Column::ALL.map(Field::Column).to_vec(), ..Query::default() };
+    let (mut file, mut from) = (begin(to, None)?, None);
+    for until in ends {
+        let mut sums = Sums::new(&query);
+        for volume in volumes {
+            scan_callers(volume, &query, (from, until), &mut sums)?;
+            if sums.count() > MOST_LINES {
+                return Err(ParquetError::General("one caller has too many different rows".to_owned()));
+            }
+        }
+        lines(&mut file, &query, &sums)?;
+        from = until;
+    }
+    file.close().map(drop)
+}
+
+fn lines<W: Write + Send>(file: &mut SerializedFileWriter<W>, query: &Query, sums: &Sums<'_>) -> Result<()> {
+    let mut lines = sums.lines().peekable();
+    while lines.peek().is_some() {
+        let some: Vec<_> = lines.by_ref().take(GROUP_ROWS).collect();
+        let flat = some.iter().map(|line| {
+            let mut texts = Texts::default();
+            for (field, value) in query.group_by.iter().zip(line.values()) {
+                texts[field.column() as usize] = value;
+            }
+            let hours =
+                if query.period.is_some() { line.hours } else { (line.last_hour, line.last_hour + 1) };
+            Flat { texts, hours, figures: line.figures }
+        });
+        group(file, &flat.collect::<Vec<_>>(), some.iter().map(|_| 0))?;
+    }
+    Ok(())
+}
+
+fn begin<W: Write + Send>(to: W, number: Option<usize>) -> Result<SerializedFileWriter<W>> {
     let texts = Column::ALL.map(|column| format!("required binary {} (STRING);", column.name())).concat();
     let times =
         ["start", "until"].map(|name| format!("required int64 {name} (TIMESTAMP(MILLIS,true));")).concat();
@@ -93,11 +132,11 @@ fn begin(number: Option<usize>) -> Result<SerializedFileWriter<Vec<u8>>> {
     for name in [Column::Consumer.name(), Column::User.name(), "cost_nano_usd"] {
         properties = properties.set_column_dictionary_enabled(name.into(), false);
     }
-    SerializedFileWriter::new(Vec::new(), Arc::new(schema), Arc::new(properties.build()))
+    SerializedFileWriter::new(to, Arc::new(schema), Arc::new(properties.build()))
 }
 
 fn group(
-    file: &mut SerializedFileWriter<Vec<u8>>,
+    file: &mut SerializedFileWriter<impl Write + Send>,
     rows: &[Flat<'_>],
     prices: impl Iterator<Item = i64>,
 ) -> Result<()> {
@@ -119,7 +158,7 @@ fn group(
 }
 
 fn column<T: DataType>(
-    group: &mut SerializedRowGroupWriter<'_, Vec<u8>>,
+    group: &mut SerializedRowGroupWriter<'_, impl Write + Send>,
     values: impl Iterator<Item = T::T>,
 ) -> Result<()> {
     let mut column =

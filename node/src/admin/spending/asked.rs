@@ -13,8 +13,6 @@ const MOST_FIELDS: usize = 32;
 #[derive(Debug, Default)]
 pub(super) struct Asked {
     pub(super) query: Query,
-    /// Only so many groups, the costliest first.
-    pub(super) top: Option<usize>,
     pub(super) is_csv: bool,
     /// What this node has, at once, instead of all that any node was told before.
     pub(super) is_of_replica: bool,
@@ -36,7 +34,7 @@ pub(super) fn read(query: Option<&str>) -> Result<Asked, String> {
             "until" => query.hours.1 = hour(name, value, &now)?,
             "time_zone" => query.zone = now.time_zone().clone(),
             "group_by" => group(query, value)?,
-            "top" => asked.top = Some(question::count(name, value)?),
+            "top" => query.top = Some(question::count(name, value)?),
             "partial" => query.may_be_partial = either("false", "true")?,
             "format" => asked.is_csv = either("json", "csv")?,
             "freshness" => asked.is_of_replica = either("current", "replica")?,
