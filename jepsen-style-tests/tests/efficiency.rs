@@ -1,8 +1,8 @@
 //! Leases use budgets up, and cost little: the smallest of the settings that the command `efficiency` prints.
 
-use tollgate_jepsen::efficiency::{Figures, Left, Setting};
+use tollgate_jepsen::efficiency::{Design, Figures, Left, Regions, Setting};
 
-const SMALL: Setting = Setting { nodes: 3, users: 200, rate: 200, seed: 1 };
+const SMALL: Setting = Setting { nodes: 3, users: 200, rate: 200, seed: 1, regions: None };
 /// Half a percent, in parts of a million.
 const LITTLE: u64 = 5_000;
 
@@ -14,7 +14,7 @@ fn leases_leave_little_unused_and_cost_little() {
 }
 
 fn uses_it_up(setting: Setting) {
-    let Figures { steady, tail, organisation, users } = setting.measure();
+    let Figures { steady, tail, organisation, users, .. } = setting.measure();
     let Left { at_first_refusal, at_first_final_refusal, in_the_end, .. } = organisation;
     let at_first_refusal = at_first_refusal.expect("three times the limit is asked for");
     assert!(at_first_refusal < LITTLE, "{setting:?}: spendable at the first refusal: {at_first_refusal} ppm");
@@ -37,7 +37,7 @@ fn uses_it_up(setting: Setting) {
 #[test]
 fn users_budgets_are_used_up_on_many_nodes() {
     for seed in 1..=3 {
-        let setting = Setting { nodes: 10, users: 1_000, rate: 1_000, seed };
+        let setting = Setting { nodes: 10, users: 1_000, rate: 1_000, seed, regions: None };
         let users = setting.measure().users;
         let at_first_refusal: u64 = users.iter().filter_map(|user| user.at_first_refusal).sum();
         let mean = at_first_refusal / users.len() as u64;
@@ -53,4 +53,28 @@ fn items_about_a_hot_bucket_do_not_grow_with_the_rate() {
     };
     let (slow, fast) = (hot(200), hot(2_000));
     assert!(fast < 4 * slow, "ten times the rate: {slow} and {fast} items a second");
+}
+
+#[test]
+fn a_region_s_requests_wait_as_in_one_building() {
+    let regions = Some(Regions { design: Design::Groups, cut_windows: 0 });
+    let figures = Setting { nodes: 99, users: 100_000, rate: 1_000, seed: 1, regions }.measure();
+    let waits = [50, 99].map(|percent| figures.steady.wait_ms(percent)); // In virtual time.
+    assert!(waits[0] <= 10 && waits[1] < 170, "{waits:?}");
+    assert!(figures.organisation.in_the_end < LITTLE, "{:?}", figures.organisation);
+    assert!(
+        figures.users.iter().all(|user| user.at_first_final_refusal.unwrap_or(0) == 0),
+        "{:?}",
+        figures.users
+    );
+    assert_eq!(figures.unbooked, 0);
+}
+
+#[test]
+fn a_region_that_is_cut_off_uses_up_its_sixth() {
+    let setting =
+        Setting { nodes: 9, regions: Some(Regions { design: Design::Groups, cut_windows: 3 }), ..SMALL };
+    let Figures { spent: [first, second, alone], unbooked, .. } = setting.measure();
+    let percents = [alone, (first + second) / 5].map(|spent| 600 * spent / setting.limit());
+    assert_eq!((percents, unbooked), ([99, 99], 0));
 }

@@ -43,6 +43,7 @@ fn main() -> ExitCode {
         Command::Explain(asked) => commands::explain::run(&asked),
         Command::Audit(look) => commands::audit::run(&look),
         Command::Refusals(look) => commands::refusals::run(&look),
+        Command::Region(command) => commands::regions::run(&command),
         Command::Node(command) => commands::look::nodes(&command),
         Command::Rotate(command) => commands::look::rotate(&command),
         Command::Snapshot(whom) => commands::look::snapshot(&whom),

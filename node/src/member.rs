@@ -4,6 +4,7 @@
 use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::runtime::{Builder, Handle, Runtime};
@@ -15,7 +16,7 @@ use tollgate_cluster::identity::token::JoinToken;
 use tollgate_cluster::run::{Door, Node, Settings};
 use tollgate_cluster::state::Proposal;
 use tollgate_cluster::state::nodes::Farewell;
-use tollgate_cluster::wallet::{NodeWallet, clock};
+use tollgate_cluster::wallet::{Wallets, clock};
 use tollgate_runtime::files;
 use tollgate_runtime::stop::told_to_stop;
 
@@ -30,7 +31,7 @@ const THREADS: usize = 2;
 /// See the file's purpose.
 pub(crate) struct Member {
     pub(crate) node: Node,
-    pub(crate) wallet: NodeWallet,
+    pub(crate) wallet: Arc<Wallets>,
     /// What answers are like.
     pub(crate) habits: AllHabits,
     /// Where new nodes of Kubernetes find the join token.
@@ -68,6 +69,7 @@ impl Member {
             token,
             voters: run.voters(),
             stays_learner: run.learner,
+            wants_no_group: run.no_region_quota,
             name: run.node(),
             region: run.region.clone(),
             zone: run.zone.clone(),
@@ -82,7 +84,7 @@ impl Member {
                 .map_err(|error| error.to_string())?;
             tracing::info!("cluster on {}, as node {}", node.member().address, node.id());
             let wallet = starting
-                .during(Awaited::Leader(&node), NodeWallet::start(&node, &data))
+                .during(Awaited::Leader(&node), Wallets::start(&node, &data))
                 .await
                 .map_err(|error| error.to_string())?;
             Ok::<_, String>((node, wallet))
@@ -123,7 +125,7 @@ impl Member {
     pub(crate) fn cut_off(&self) -> Option<String> {
         self.node.cut_off().or_else(|| {
             // Whom it hears may not hear it.
-            let silence = self.wallet.unanswered();
+            let silence = self.wallet.current().unanswered();
             let is_long = silence > LEADER_SILENCE.0 + LEADER_SILENCE.1 * self.node.round_trip();
             is_long.then(|| format!("the leader has not answered for {} s", silence.as_secs()))
         })
@@ -190,14 +192,10 @@ impl Member {
         self.node.gossip().say_duty(Duty::Leaving);
         self.node.hand_over().await;
         let deadline = Instant::now() + LEAVE;
-        let votes = || {
-            let metrics = self.node.metrics();
-            metrics.membership_config.membership().voter_ids().any(|voter| voter == self.node.id())
-        };
-        while votes() && Instant::now() < deadline {
+        while self.node.votes() && Instant::now() < deadline {
             sleep(LOOK).await;
         }
-        if votes() {
+        if self.node.votes() {
             tracing::error!(
                 "this node still votes, and stays a member: forget it once others can replace it"
             );

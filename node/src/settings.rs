@@ -78,6 +78,9 @@ pub(crate) enum Command {
     /// The cluster's nodes.
     #[command(subcommand)]
     Node(NodeCommand),
+    /// Regions, and what they hold of budgets.
+    #[command(subcommand)]
+    Region(RegionCommand),
     /// Replaces a secret of the cluster while it runs.
     #[command(subcommand)]
     Rotate(RotateCommand),
@@ -173,7 +176,7 @@ pub(crate) struct Run {
     #[arg(long, value_name = "N", value_parser = ["1", "3", "5"])]
     voters: Option<String>,
 
-    /// Serves, holds everything, and never votes, however few nodes there are: for nodes that come and go with the load.
+    /// Serves and never votes, however few nodes there are: for nodes that come and go with the load.
     #[arg(long, requires = "join")]
     pub(crate) learner: bool,
 
@@ -188,6 +191,10 @@ pub(crate) struct Run {
     /// … and over the zones of one.
     #[arg(long, value_name = "ZONE", default_value = "")]
     pub(crate) zone: String,
+
+    /// Its region keeps no quota of its own, however many nodes it has: all of them lease from the cluster's leader.
+    #[arg(long)]
+    pub(crate) no_region_quota: bool,
 
     /// Whether the resources of Kubernetes are mirrored, from the API server of KUBECONFIG or of the pod [default: on in a
     /// pod, off elsewhere].
@@ -415,6 +422,19 @@ pub(crate) enum NodeCommand {
         confirm: bool,
         #[command(flatten)]
         look: Look,
+    },
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum RegionCommand {
+    /// Lists them: nodes, distance, what each holds, and how long it could go on alone.
+    List(Look),
+    /// Frees what is withheld for a region whose quota was lost. What it spent and never reported can then be spent again.
+    Release {
+        /// Its name.
+        region: String,
+        #[command(flatten)]
+        ask: Ask,
     },
 }
 

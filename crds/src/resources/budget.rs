@@ -28,6 +28,11 @@ pub struct BudgetSpec {
     pub(crate) limit: AmountText,
     /// When it is whole again.
     pub(crate) window: BudgetWindow,
+    /// How much of each bucket only one region's nodes may spend, by the name of their --region. Written as the limit is, and
+    /// together no more than it. Not for rolling windows.
+    #[serde(default)]
+    #[schemars(extend("maxProperties" = 64))]
+    pub(crate) reserved: BTreeMap<String, AmountText>,
     /// How exactly it is kept: strict, shadow, or {bounded: {perNode: amount}}.
     #[serde(default)]
     pub(crate) enforcement: Option<Untyped>,

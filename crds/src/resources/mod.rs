@@ -139,8 +139,8 @@ pub(crate) use security_policy::{
 };
 pub(crate) use service::ServicePort;
 pub(crate) use text::{
-    DateText, DayText, GatewayDuration, Group, HeaderName, Hostname, KindName, NameText, ObjectName, Pattern,
-    PriceText, Untyped,
+    AmountText, DateText, DayText, GatewayDuration, Group, HeaderName, Hostname, KindName, NameText,
+    ObjectName, Pattern, PriceText, Untyped,
 };
 
 /// The group of the AI gateway's own kinds.

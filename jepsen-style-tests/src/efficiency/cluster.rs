@@ -1,4 +1,4 @@
-//! The ledger and its leader: what nodes say within one tick becomes one entry, which a quorum has a round trip later.
+//! One ledger, the world's or a group's, and what is counted of its entries.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,19 +16,13 @@ use super::figures::Items;
 
 /// A minute begins here.
 pub(super) const START: Timestamp = Timestamp(20_700 * 24 * 3_600_000);
-
-/// An entry on its way into the log.
-#[derive(Debug)]
-pub(super) struct Entry {
-    stamp: Timestamp,
-    batches: Vec<Batch>,
-}
+pub(super) const ORGANISATION: BudgetId = BudgetId(1);
+pub(super) const USER: BudgetId = BudgetId(2);
 
 /// See the file's purpose.
+#[derive(Default)]
 pub(super) struct Cluster {
-    ledger: Ledger,
-    pub(super) organisation: BudgetId,
-    pub(super) user: BudgetId,
+    pub(super) ledger: Ledger,
     pub(super) inbox: Vec<Batch>,
     pub(super) holders: BTreeMap<SessionId, usize>,
     /// The leases of the organisation's buckets.
@@ -43,33 +37,28 @@ pub(super) struct Committed {
 }
 
 impl Cluster {
-    pub(super) fn new(setting: &Setting) -> Self {
-        let mut ledger = Ledger::new(1);
-        let organisation = set(&mut ledger, budget("organisation", vec![], setting.limit()));
-        let user = set(&mut ledger, budget("user", vec![Dimension::User], setting.user_limit()));
-        let mut holders = BTreeMap::new();
-        for node in 0..setting.nodes {
-            let command = Command::OpenSession { node: NodeId(node as u64), incarnation: 1 };
-            if let Outcome::SessionOpened { session, .. } = ledger.apply(&command, START).outcome {
-                holders.insert(session, node);
-            }
+    /// With both budgets.
+    pub(super) fn world(setting: &Setting) -> Self {
+        let mut world = Self::default();
+        let user = budget("user", vec![Dimension::User], setting.user_limit());
+        for budget in [budget("organisation", vec![], setting.limit()), user] {
+            world.ledger.apply(&Command::SetBudget(Box::new(budget)), START);
         }
-        Self { ledger, organisation, user, inbox: Vec::new(), holders, organisations: BTreeSet::new() }
+        world
     }
 
-    /// Makes one entry of what came.
-    pub(super) fn propose(&mut self, now_ms: u64) -> Entry {
-        Entry { stamp: START.plus(now_ms), batches: std::mem::take(&mut self.inbox) }
-    }
-
-    pub(super) fn tick(&mut self, now_ms: u64) -> Vec<Nudge> {
-        self.ledger.apply(&Command::Tick, START.plus(now_ms)).nudges
+    pub(super) fn open_session(&mut self, node: usize) -> SessionId {
+        let command = Command::OpenSession { node: NodeId(node as u64), incarnation: 1 };
+        let Outcome::SessionOpened { session, .. } = self.ledger.apply(&command, START).outcome else {
+            panic!("a ledger has room for these sessions")
+        };
+        self.holders.insert(session, node);
+        session
     }
 
     /// A quorum has it.
-    pub(super) fn commit(&mut self, entry: Entry) -> Committed {
-        let command = Command::Batches(entry.batches);
-        let Applied { outcome, nudges } = self.ledger.apply(&command, entry.stamp);
+    pub(super) fn commit(&mut self, command: Command, stamp: Timestamp) -> Committed {
+        let Applied { outcome, nudges } = self.ledger.apply(&command, stamp);
         let mut items = Items::default();
         let (Command::Batches(batches), Outcome::Answers(answers)) = (command, outcome) else {
             return Committed { answers: Vec::new(), nudges, items };
@@ -87,7 +76,7 @@ impl Cluster {
         match &item.target {
             Target::Lease(id) => self.organisations.contains(id),
             Target::Current(name) | Target::Next(name) => {
-                let is_one = name.budget == self.organisation;
+                let is_one = name.budget == ORGANISATION;
                 if let (true, ItemAnswer::Lease(state)) = (is_one, told) {
                     self.organisations.insert(state.lease);
                 }
@@ -115,12 +104,6 @@ impl Items {
         self.closes += more.closes;
         self.organisation += more.organisation;
     }
-}
-
-fn set(ledger: &mut Ledger, budget: Budget) -> BudgetId {
-    let name = budget.name.clone();
-    ledger.apply(&Command::SetBudget(Box::new(budget)), START);
-    ledger.budget(&name).expect("an empty ledger takes a budget").0
 }
 
 fn budget(name: &str, per: Vec<Dimension>, limit: u64) -> Budget {

@@ -11,6 +11,10 @@ pub struct Figures {
     pub organisation: Left,
     /// The buckets of users that were refused something.
     pub users: Vec<Left>,
+    /// Tokens that each region spent.
+    pub spent: [u64; super::REGIONS],
+    /// Tokens that were spent in all windows and are not in the world's rows in the end.
+    pub unbooked: i128,
 }
 
 /// A part of the window.
@@ -30,8 +34,10 @@ pub struct Phase {
     pub waits_ms: Vec<u64>,
     /// Those of them for which the organisation's lease lacked something, rather than a user's that the node had none of yet.
     pub waited_for_organisation: u64,
-    /// Entries of the replicated log.
+    /// Entries of the log that every node gets.
     pub entries: u64,
+    /// Their size.
+    pub bytes: u64,
     /// Their items.
     pub items: Items,
 }

@@ -13,6 +13,7 @@
 
 mod cluster;
 mod figures;
+mod ledgers;
 mod load;
 mod node;
 pub mod table;
@@ -33,7 +34,33 @@ pub struct Setting {
     pub rate: u64,
     /// What dice are thrown from.
     pub seed: u64,
+    /// None: one building.
+    pub regions: Option<Regions>,
 }
+
+/// Three regions, 100 ms from each other one way. Nodes stand in each in turn, and the world's leader in the first.
+#[derive(Clone, Copy, Debug)]
+pub struct Regions {
+    /// How requests come to their leases.
+    pub design: Design,
+    /// The last region is cut off after the first window, for so many. The last of them is the one that is measured.
+    pub cut_windows: u64,
+}
+
+/// What was tried.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Design {
+    /// Each node leases from the world.
+    Direct,
+    /// The same, and asks for ten times as much at first.
+    LongLeases,
+    /// The same, and a user's requests go to one node of their region. The hop there is not counted.
+    HomeNode,
+    /// Each node leases from its region's group: what Tollgate does.
+    Groups,
+}
+
+const REGIONS: usize = 3;
 
 /// Both budgets start anew so often.
 const WINDOW_MS: u64 = 60_000;
@@ -45,6 +72,15 @@ const USER_PART: u64 = 50;
 const LEAST_USER_LIMIT: u64 = 30_000;
 
 impl Setting {
+    fn design(&self) -> Design {
+        self.regions.map_or(Design::Direct, |regions| regions.design)
+    }
+
+    /// The window that is measured; those before it warm up.
+    fn measured(&self) -> u64 {
+        self.regions.map_or(1, |regions| regions.cut_windows.max(1))
+    }
+
     /// What the organisation may spend in a window.
     pub const fn limit(&self) -> u64 {
         self.rate * WINDOW_MS / 1_000 * load::MEAN_TOKENS / OFFERED
@@ -56,7 +92,7 @@ impl Setting {
         if part < LEAST_USER_LIMIT { LEAST_USER_LIMIT } else { part }
     }
 
-    /// Runs two windows of it, and measures the second one.
+    /// Runs two windows of it or more, and measures the last one.
     ///
     /// # Panics
     /// If more is spent than a limit: then figures would be of no use.

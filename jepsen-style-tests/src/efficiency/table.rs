@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use super::{Figures, Left, Phase, Setting};
+use super::{Design, Figures, Left, Phase, Regions, Setting};
 
 /// One seed for all rows.
 const SEED: u64 = 1;
@@ -14,16 +14,75 @@ pub fn print() {
     println!("{}", head(&SHARES));
     let settings = [3, 10, 100].map(|nodes| [1_000, 100_000].map(|users| (nodes, users)));
     for (nodes, users) in settings.into_iter().flatten() {
-        let setting = Setting { nodes, users, rate: RATE, seed: SEED };
+        let setting = Setting { nodes, users, rate: RATE, seed: SEED, regions: None };
         println!("{}", shares(setting, &setting.measure()));
     }
     println!("\n{}", head(&GROWTH));
     let by_rate = [100, 1_000, 10_000].map(|rate| (10, rate));
     let by_nodes = [3, 30, 100].map(|nodes| (nodes, RATE));
     for (nodes, rate) in by_rate.into_iter().chain(by_nodes) {
-        let setting = Setting { nodes, users: 1_000, rate, seed: SEED };
+        let setting = Setting { nodes, users: 1_000, rate, seed: SEED, regions: None };
         println!("{}", growth(setting, &setting.measure()));
     }
+}
+
+/// Three regions beside one building, in each design.
+pub fn print_regions() {
+    println!("{}", head(&DESIGNS));
+    let all = [Design::Direct, Design::LongLeases, Design::HomeNode, Design::Groups];
+    let sizes = [9, 300].map(|nodes| [Design::Direct, Design::Groups].map(|design| (nodes, Some(design))));
+    let settings = [(99, None)].into_iter().chain(all.map(|design| (99, Some(design)))).chain(sizes.concat());
+    for (nodes, design) in settings {
+        let regions = design.map(|design| Regions { design, cut_windows: 0 });
+        let setting = Setting { nodes, users: 100_000, rate: RATE, seed: SEED, regions };
+        println!("{}", designs(setting, &setting.measure()));
+    }
+}
+
+/// The last minute of an hour for which one of three regions is cut off.
+pub fn print_cut_off() {
+    println!(
+        "{}",
+        head(&["design", "spent there", "spent elsewhere", "tokens missing in the ledger afterwards"])
+    );
+    let regions = Some(Regions { design: Design::Groups, cut_windows: 60 });
+    let setting = Setting { nodes: 99, users: 100_000, rate: RATE, seed: SEED, regions };
+    let Figures { spent: [first, second, alone], unbooked, .. } = setting.measure();
+    let [there, elsewhere] = [alone, first + second].map(|spent| percent(spent, setting.limit()));
+    println!("{}", row(&["Groups".to_owned(), there, elsewhere, unbooked.to_string()]));
+}
+
+const DESIGNS: [&str; 13] = [
+    "nodes",
+    "design",
+    "waited, of all",
+    "wait p50 / p99, ms",
+    "over 170 ms, of all",
+    "tail: p50 / p99",
+    "log: entries, kB / s",
+    "left at first refusal",
+    "at first final one",
+    "in the end",
+    "left at first refusal",
+    "at first final one",
+    "in the end",
+];
+
+/// A design's row.
+pub fn designs(setting: Setting, figures: &Figures) -> String {
+    let Figures { steady, tail, organisation, users, .. } = figures;
+    let mut cells = vec![
+        setting.nodes.to_string(),
+        setting.regions.map_or("one building".to_owned(), |regions| format!("{:?}", regions.design)),
+        percent(steady.waits_ms.len() as u64, steady.requests),
+        format!("{} / {}", steady.wait_ms(50), steady.wait_ms(99)),
+        percent(steady.waits_ms.iter().filter(|wait_ms| **wait_ms > 170).count() as u64, steady.requests),
+        format!("{} / {}", tail.wait_ms(50), tail.wait_ms(99)),
+        format!("{}, {}", steady.entries * 1_000 / steady.length_ms, steady.bytes / steady.length_ms),
+    ];
+    cells.extend(left("organisation", &[*organisation]));
+    cells.extend(left("users", users));
+    row(&cells)
 }
 
 const SHARES: [&str; 14] = [
@@ -45,7 +104,7 @@ const SHARES: [&str; 14] = [
 
 /// A setting's two rows.
 fn shares(setting: Setting, figures: &Figures) -> String {
-    let Figures { steady, tail, organisation, users } = figures;
+    let Figures { steady, tail, organisation, users, .. } = figures;
     let phase = |name: &str, phase: &Phase| {
         vec![
             name.to_owned(),

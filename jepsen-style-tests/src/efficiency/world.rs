@@ -1,50 +1,36 @@
-//! Nodes, network, leader and clients, and what happens next.
+//! Nodes and clients, and what happens next.
 
 use std::sync::Arc;
 
 use tollgate_ratelimit::budget::{BucketName, BudgetId, Enforcement, Key};
-use tollgate_ratelimit::ledger::command::Batch;
 use tollgate_ratelimit::ledger::outcome::{Answer, Nudge};
 use tollgate_ratelimit::time::NodeTime;
 use tollgate_ratelimit::unit::Unit;
 use tollgate_ratelimit::wallet::{Allotment, Asked, Hold, Part, Refused, Terms, Why, Woken};
 use tollgate_ratelimit::{Row, RowKey, Usage};
 
-use super::cluster::{Cluster, Committed, Entry, START};
+use super::cluster::{ORGANISATION, START, USER};
 use super::figures::{Figures, Phase};
+use super::ledgers::{FAR_MS, Ledgers, Step};
 use super::load::{Load, Request};
 use super::node::{Node, Running, Waiting};
 use super::truth::{Pot, PotName, Pots, Refusal};
-use super::{Setting, WINDOW_MS};
+use super::{Design, REGIONS, Setting, WINDOW_MS};
 use crate::sim::dice::Dice;
 use crate::sim::queue::Queue;
 
-/// The window that is measured; those before it warm up.
-const MEASURED: u64 = 1;
-const LENGTH_MS: u64 = (MEASURED + 1) * WINDOW_MS;
-/// Within this time the last requests have ended and were told.
-const ENDING_MS: u64 = 30_000;
-/// A message's way is this long or a millisecond more: three milliseconds there and back on average.
-const WAY_MS: u64 = 1;
-/// A quorum takes as long as a message there and back.
-const QUORUM_MS: u64 = 3;
-/// The leader makes an entry so often, if something came.
-const GATHER_MS: u64 = 2;
-/// And says what time it is so often.
-const TICK_MS: u64 = 500;
+/// Within this time the last requests have ended and were told, and within this more for each window that a region was cut off.
+const ENDING_MS: (u64, u64) = (30_000, 2_000);
 /// Nodes look after their wallets so often, and a millisecond after something became urgent.
 const BEAT_MS: u64 = 10;
 /// Requests wait for a lease for at most so long.
 const PATIENCE_MS: u64 = 250;
 
-enum Event {
+pub(super) enum Event {
     Arrive,
     Beat(usize),
     Look(usize),
-    Said(Batch),
-    Propose,
-    Commit(Entry),
-    Tick,
+    AtLedger(Step),
     Answered(usize, Answer),
     Nudged(usize, Nudge),
     End(usize, Running),
@@ -52,12 +38,12 @@ enum Event {
 
 /// See the file's purpose.
 pub(super) struct World {
-    setting: Setting,
-    now_ms: u64,
-    queue: Queue<Event>,
-    dice: Dice,
+    pub(super) setting: Setting,
+    pub(super) now_ms: u64,
+    pub(super) queue: Queue<Event>,
+    pub(super) dice: Dice,
     load: Load,
-    cluster: Cluster,
+    pub(super) ledgers: Ledgers,
     nodes: Vec<Node>,
     pots: Pots,
     figures: Figures,
@@ -67,13 +53,13 @@ pub(super) struct World {
 
 impl World {
     pub(super) fn new(setting: Setting) -> Self {
-        let cluster = Cluster::new(&setting);
+        let mut ledgers = Ledgers::new(&setting);
         let mut queue = Queue::default();
         for node in 0..setting.nodes {
             queue.push(node as u64 % BEAT_MS, Event::Beat(node));
         }
-        queue.push(TICK_MS, Event::Tick);
-        let mut load = Load::new(&setting, LENGTH_MS);
+        ledgers.first_steps().for_each(|step| queue.push(0, Event::AtLedger(step)));
+        let mut load = Load::new(&setting, (setting.measured() + 1) * WINDOW_MS);
         if let Some(at_ms) = load.next_moment() {
             queue.push(at_ms, Event::Arrive);
         }
@@ -83,8 +69,8 @@ impl World {
             queue,
             dice: Dice::new(setting.seed, 5),
             load,
-            nodes: cluster.holders.keys().map(|session| Node::new(*session)).collect(),
-            cluster,
+            nodes: (0..setting.nodes).map(|node| Node::new(ledgers.open_session(node))).collect(),
+            ledgers,
             pots: Pots::new(),
             figures: Figures::default(),
             tail_since_ms: None,
@@ -92,28 +78,35 @@ impl World {
     }
 
     pub(super) fn run(mut self) -> Figures {
+        let last = self.setting.measured();
+        let length_ms = (last + 1) * WINDOW_MS;
         while let Some((at_ms, event)) = self.queue.pop() {
             self.now_ms = at_ms;
-            if at_ms > LENGTH_MS + ENDING_MS {
+            if at_ms > length_ms + ENDING_MS.0 + last * ENDING_MS.1 {
                 break;
             }
             self.happen(event);
         }
-        let starts_ms = MEASURED * WINDOW_MS;
-        let tail_since_ms = self.tail_since_ms.unwrap_or(LENGTH_MS);
+        let starts_ms = last * WINDOW_MS;
+        let tail_since_ms = self.tail_since_ms.unwrap_or(length_ms);
         self.figures.steady.length_ms = tail_since_ms - starts_ms;
-        self.figures.tail.length_ms = LENGTH_MS - tail_since_ms;
-        self.figures.organisation = self.pot((MEASURED, None)).left();
-        let measured = self.pots.range((MEASURED, Some(0))..(MEASURED + 1, None));
+        self.figures.tail.length_ms = length_ms - tail_since_ms;
+        self.figures.organisation = self.pot((last, None)).left();
+        let measured = self.pots.range((last, Some(0))..(last + 1, None));
         let refused = measured.map(|(_, pot)| pot).filter(|pot| pot.was_refused());
         self.figures.users = refused.map(Pot::left).collect();
+        self.figures.unbooked -= self.ledgers.booked();
         self.figures
     }
 
     fn happen(&mut self, event: Event) {
         match event {
             Event::Arrive => {
-                let request = self.load.request();
+                let mut request = self.load.request();
+                if self.setting.design() == Design::HomeNode {
+                    let home = request.user as usize % (self.setting.nodes / REGIONS);
+                    request.node = home * REGIONS + request.node % REGIONS;
+                }
                 self.arrive(request);
                 if let Some(at_ms) = self.load.next_moment() {
                     self.queue.push(at_ms, Event::Arrive);
@@ -127,23 +120,7 @@ impl World {
                 self.nodes[node].looks_soon = false;
                 self.look(node);
             }
-            Event::Said(batch) => {
-                if self.cluster.inbox.is_empty() {
-                    let at_ms = (self.now_ms / GATHER_MS + 1) * GATHER_MS;
-                    self.queue.push(at_ms, Event::Propose);
-                }
-                self.cluster.inbox.push(batch);
-            }
-            Event::Propose => {
-                let entry = self.cluster.propose(self.now_ms);
-                self.queue.push(self.now_ms + QUORUM_MS, Event::Commit(entry));
-            }
-            Event::Commit(entry) => self.commit(entry),
-            Event::Tick => {
-                let nudges = self.cluster.tick(self.now_ms);
-                self.tell_nudges(nudges);
-                self.queue.push(self.now_ms + TICK_MS, Event::Tick);
-            }
+            Event::AtLedger(step) => self.step(step),
             Event::Answered(node, answer) => {
                 self.nodes[node].is_away = false;
                 let woken = self.nodes[node].wallet.handle(&answer, self.clock());
@@ -162,8 +139,9 @@ impl World {
         NodeTime(1 + self.now_ms)
     }
 
-    fn way_ms(&mut self) -> u64 {
-        WAY_MS + self.dice.below(2)
+    /// As a gateway's: ten round trips more where the voters are far.
+    fn patience_ms(&self) -> u64 {
+        PATIENCE_MS + self.setting.regions.map_or(0, |_| 20 * FAR_MS)
     }
 
     fn look(&mut self, node: usize) {
@@ -171,8 +149,7 @@ impl World {
         let woken = self.nodes[node].wallet.tick(now);
         if let Some(batch) = self.nodes[node].wallet.poll(now) {
             self.nodes[node].is_away = true;
-            let at_ms = self.now_ms + self.way_ms();
-            self.queue.push(at_ms, Event::Said(batch));
+            self.send(node, batch);
         }
         self.wake(node, woken);
     }
@@ -185,28 +162,6 @@ impl World {
         }
     }
 
-    fn commit(&mut self, entry: Entry) {
-        let Committed { answers, nudges, items } = self.cluster.commit(entry);
-        if let Some(phase) = self.phase(self.now_ms) {
-            phase.entries += 1;
-            phase.items.add(items);
-        }
-        for answer in answers {
-            let Some(node) = self.cluster.holders.get(&answer.session).copied() else { continue };
-            let at_ms = self.now_ms + self.way_ms();
-            self.queue.push(at_ms, Event::Answered(node, answer));
-        }
-        self.tell_nudges(nudges);
-    }
-
-    fn tell_nudges(&mut self, nudges: Vec<Nudge>) {
-        for nudge in nudges {
-            let Some(node) = self.cluster.holders.get(&nudge.session).copied() else { continue };
-            let at_ms = self.now_ms + self.way_ms();
-            self.queue.push(at_ms, Event::Nudged(node, nudge));
-        }
-    }
-
     fn arrive(&mut self, request: Request) {
         if let Some(phase) = self.phase(self.now_ms) {
             phase.requests += 1;
@@ -216,18 +171,20 @@ impl World {
         let [user, organisation] = self.allotments(&request);
         let parts = [&user, &organisation].map(|allotment| Part { allotment, amount: request.bound });
         let result = match wallet.reserve(&parts, now) {
-            Err(refused) if refused.why.is_dry() => match wallet.ask(&parts, now.plus(PATIENCE_MS), now) {
-                Asked::Wait(ticket) => {
-                    self.nodes[node].waiting.insert(ticket, Waiting { request, since_ms: self.now_ms });
-                    let lacks = u64::from(organisation.avail(now) < request.bound);
-                    if let Some(phase) = self.phase(self.now_ms) {
-                        phase.waited_for_organisation += lacks;
+            Err(refused) if refused.why.is_dry() => {
+                match wallet.ask(&parts, now.plus(self.patience_ms()), now) {
+                    Asked::Wait(ticket) => {
+                        self.nodes[node].waiting.insert(ticket, Waiting { request, since_ms: self.now_ms });
+                        let lacks = u64::from(organisation.avail(now) < request.bound);
+                        if let Some(phase) = self.phase(self.now_ms) {
+                            phase.waited_for_organisation += lacks;
+                        }
+                        self.look_soon(node);
+                        return;
                     }
-                    self.look_soon(node);
-                    return;
+                    Asked::Known(result) => result,
                 }
-                Asked::Known(result) => result,
-            },
+            }
             known @ (Ok(_) | Err(_)) => known,
         };
         self.decide(request, self.now_ms, result);
@@ -235,10 +192,12 @@ impl World {
     }
 
     fn allotments(&self, request: &Request) -> [Arc<Allotment>; 2] {
-        let user = (self.cluster.user, format!("u{}", request.user), self.setting.user_limit());
-        let organisation = (self.cluster.organisation, String::new(), self.setting.limit());
+        let user = (USER, format!("u{}", request.user), self.setting.user_limit());
+        let organisation = (ORGANISATION, String::new(), self.setting.limit());
         [user, organisation].map(|(budget, key, limit): (BudgetId, String, u64)| {
             let name = BucketName { budget, key: Key(key.into()) };
+            // A first lease is a part of what a wallet takes for the limit.
+            let limit = if self.setting.design() == Design::LongLeases { 10 * limit } else { limit };
             let terms = Terms { unit: Unit::TotalTokens, enforcement: Enforcement::Strict, limit };
             self.nodes[request.node].wallet.allotment(&name, &terms).expect("fewer users than allotments")
         })
@@ -276,7 +235,7 @@ impl World {
             Err(Refused { part, why }) => {
                 let refusal = if let Why::Exhausted { .. } = why { Refusal::Final } else { Refusal::ForNow };
                 // Who waited in vain is told the first part that it lacked, and may have lacked the one after it, too.
-                let in_vain = refusal == Refusal::ForNow && self.now_ms - since_ms >= PATIENCE_MS;
+                let in_vain = refusal == Refusal::ForNow && self.now_ms - since_ms >= self.patience_ms();
                 let lacked = if in_vain { &names[part..] } else { &names[part..=part] };
                 let name =
                     *lacked.iter().min_by_key(|name| self.free(**name)).expect("at least the first part");
@@ -289,7 +248,7 @@ impl World {
         }
         let organisation = self.pot((window, None));
         let is_tail = organisation.free() <= organisation.limit() / 10;
-        if window == MEASURED && is_tail {
+        if window == self.setting.measured() && is_tail {
             self.tail_since_ms.get_or_insert(self.now_ms);
         }
     }
@@ -299,6 +258,10 @@ impl World {
         let Request { actual, bound, user, .. } = request;
         for name in [(window, Some(user)), (window, None)] {
             self.pot(name).settle(bound, actual);
+        }
+        self.figures.unbooked += i128::from(actual);
+        if window == self.setting.measured() {
+            self.figures.spent[node % REGIONS] += actual;
         }
         let usage = Usage { total: actual, ..Usage::default() };
         let row = Row { requests: 1, usage, ..Row::default() };
@@ -322,8 +285,8 @@ impl World {
     }
 
     /// Where things of that moment are counted.
-    fn phase(&mut self, at_ms: u64) -> Option<&mut Phase> {
-        if at_ms / WINDOW_MS != MEASURED {
+    pub(super) fn phase(&mut self, at_ms: u64) -> Option<&mut Phase> {
+        if at_ms / WINDOW_MS != self.setting.measured() {
             return None;
         }
         let is_tail = self.tail_since_ms.is_some_and(|since_ms| since_ms <= at_ms);

@@ -4,7 +4,7 @@
 //! What one host sends to another is lost by a wrong hardware address for it, on the sender's side alone: that works in one
 //! direction, for connections that are open too, says nothing to either side, and needs no module of the kernel.
 //!
-//! A node's cable can lead to the switch by way of the `relay`, which makes the line longer.
+//! A node's cable can lead to the switch by way of the `relay`, which makes the line longer, but for nodes of its own region.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
@@ -63,6 +63,12 @@ impl Host {
             Self::Clients => "clients".to_owned(),
         }
     }
+}
+
+/// Whether an Ethernet frame goes from one node to another of its region. Nodes stand in three regions in turn.
+pub(super) fn is_within_a_region(frame: &[u8]) -> bool {
+    let (to, from) = (frame[5], frame[11]);
+    to.max(from) < Host::Provider.number() && to % 3 == from % 3
 }
 
 impl Network {

@@ -78,10 +78,15 @@ async fn carry(from: Arc<Tun>, to: Arc<Tun>, line: Shared, mut dice: Dice) {
             let _lost_where_nobody_listens = to.send(&frame).await;
         }
     };
+    let near = Arc::clone(&to);
     let take = async move {
         let mut frame = vec![0; MOST_BYTES];
         let mut last = Instant::now();
         while let Ok(length) = from.recv(&mut frame).await {
+            if super::network::is_within_a_region(&frame) {
+                let _lost_where_nobody_listens = near.send(&frame[..length]).await;
+                continue;
+            }
             let Line { delay_ms, jitter_ms, lost } = *line.lock().unwrap_or_else(PoisonError::into_inner);
             if dice.chance(lost, 1_000) {
                 continue;

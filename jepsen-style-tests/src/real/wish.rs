@@ -22,7 +22,7 @@ pub(super) struct Wish {
     pub(super) at_once: usize,
     pub(super) together: Option<u64>,
     pub(super) faults: Option<Vec<Kind>>,
-    /// Between any two nodes, one way, all the time.
+    /// Between regions, one way, all the time. Nodes stand in three of them in turn.
     pub(super) distance_ms: u64,
     /// Nobody sends or changes anything.
     pub(super) is_idle: bool,
@@ -56,7 +56,7 @@ impl Wish {
         while let Some(word) = words.next() {
             let mut value = || words.next().ok_or_else(|| format!("expected a value after {word}"));
             match word.as_str() {
-                "--nodes" => wish.nodes = Some(size(value()?, 2, 9)?),
+                "--nodes" => wish.nodes = Some(size(value()?, 2, 12)?),
                 // Shorter ones leave no time for a fault.
                 "--seconds" => wish.seconds = number(value()?, LAST_CALM_MS / 1_000 + 10, 86_400)?,
                 "--seed" => {
@@ -187,7 +187,7 @@ mod tests {
     #[test]
     fn what_makes_no_sense_is_named() {
         for (line, named) in [
-            ("--nodes 1", "from 2 to 9"),
+            ("--nodes 1", "from 2 to 12"),
             ("--seconds 5", "from 35"),
             ("--faults fire", "`fire` came"),
             ("--seeds 5..3", "5..3 came"),

@@ -60,6 +60,7 @@ impl World {
             | Command::Batches(_)
             | Command::ForgetNode { .. }
             | Command::Adjust(_)
+            | Command::Region(_)
             | Command::Tick => (0, None),
         };
         let Applied { outcome, nudges } = self.apply(command, stamp)?;

@@ -6,7 +6,7 @@ use openraft::Instant as _;
 
 use crate::gossip::{run as gossiping, socket};
 use crate::run::Node;
-use crate::wallet::{NodeWallet, NodeWalletStats};
+use crate::wallet::{NodeWalletStats, Wallets};
 
 /// How long an entry takes from its proposal here until it is applied here.
 pub(crate) const COMMIT: &str = "tollgate.raft.commit.seconds";
@@ -49,6 +49,7 @@ const LEASES: &str = "tollgate.leases.open";
 const BUCKETS: &str = "tollgate.leases.buckets";
 const HELD: &str = "tollgate.leases.held";
 const FREE: &str = "tollgate.leases.free";
+const REGIONAL: &str = "tollgate.leases.regional";
 const WAITING: &str = "tollgate.leases.waiting";
 const WAITED: &str = "tollgate.leases.waited";
 const REFUSED: &str = "tollgate.leases.refused";
@@ -57,7 +58,7 @@ const FLUSHES: &str = "tollgate.journal.flushes";
 const FAILS: &str = "tollgate.journal.fails";
 
 /// Every name, and what it says.
-pub const DESCRIPTIONS: [(&str, &str); 42] = [
+pub const DESCRIPTIONS: [(&str, &str); 43] = [
     (COMMIT, "Seconds from a proposal of batches to its being applied, on the leader."),
     (FLUSH, "Seconds that a flush of the journal took."),
     (ROUND_TRIP, "Seconds from a batch to its answer."),
@@ -99,12 +100,13 @@ pub const DESCRIPTIONS: [(&str, &str); 42] = [
     (socket::UNSENT, "Gossip's datagrams that could not be sent."),
     (socket::RECEIVED, "Gossip's datagrams that were taken."),
     (socket::DROPPED, "Datagrams on gossip's port that were dropped: strangers', repeated, too old."),
+    (REGIONAL, "1 while leases come from the region's own group."),
     (FAILS, "1 while the journal takes no records."),
 ];
 
 /// Sets all gauges and totals to what they are now.
 #[expect(clippy::cast_precision_loss, reason = "gauges are floats; what is shown is far below 2^52")]
-pub fn observe(node: &Node, own: &NodeWallet) {
+pub fn observe(node: &Node, own: &Wallets) {
     let set = |name: &'static str, value: u64| gauge!(name).set(value as f64);
     let raft = node.metrics();
     let applied = raft.last_applied.as_ref().map_or(0, |at| at.index);
@@ -158,5 +160,6 @@ pub fn observe(node: &Node, own: &NodeWallet) {
     set(BYTES, journal_bytes);
     counter!(RECORDS).absolute(journal_records);
     counter!(FLUSHES).absolute(journal_flushes);
+    set(REGIONAL, u64::from(own.is_regional()));
     set(FAILS, u64::from(own.failure().is_some()));
 }

@@ -8,6 +8,7 @@
 //!  identity                               who may speak at all: cluster id, node id, certificates, join token
 //!  run                                    all of it put together: one node
 //!  wallet ──▶ transport ──▶ raft          what this node's requests spend, told to the leader
+//!  regional                               a second log in a large region, which lends to its nodes
 //! ```
 //!
 //! A crate of its own so that openraft's generics are built once, and so that nothing here can depend on requests.
@@ -19,6 +20,7 @@ pub mod identity;
 pub mod members;
 pub mod planted;
 pub mod raft;
+mod regional;
 pub mod run;
 pub mod snapshots;
 pub mod state;

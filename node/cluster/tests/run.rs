@@ -21,6 +21,7 @@ fn settings(data: &Path, name: &str, door: Option<&Node>) -> Settings {
         token: None,
         voters: None,
         stays_learner: false,
+        wants_no_group: false,
         name: name.to_owned(),
         region: String::new(),
         zone: String::new(),

@@ -119,6 +119,7 @@ fn settings(data: &Path) -> Done<Settings> {
         token: None,
         voters: None,
         stays_learner: false,
+        wants_no_group: false,
         name: "fill".to_owned(),
         region: String::new(),
         zone: String::new(),

@@ -76,7 +76,7 @@ pub(super) fn ready(admin: &Admin) -> Answer {
     } else {
         return match admin.gateway.member.cut_off() {
             // Others are paid from what this node holds, or not at all.
-            Some(why) if has_strict_budgets(&config) => {
+            Some(why) if has_strict_budgets(&config) && !admin.gateway.member.wallet.is_regional() => {
                 problem(StatusCode::SERVICE_UNAVAILABLE, &format!("strict budgets can't be paid: {why}"))
             }
             Some(why) => text(format!("ready\n{why}\n{}", remarks(&config))),
@@ -223,6 +223,7 @@ const PATHS: &[(&str, &str)] = &[
         "The cluster's nodes; POST /v1/nodes/leave, /v1/nodes/{id}/forget, /v1/nodes/{id}/promote.",
     ),
     ("/v1/regions", "Each region's nodes, distance and leases, and how long it could go on alone."),
+    ("/v1/regions/release", "POST ?region=NAME: frees what is withheld for a region whose quota was lost."),
     ("/v1/cluster/recover", "POST: what going on without a lost majority costs; ?confirm=true does it."),
     ("/v1/cluster/join-token", "POST: another join token, instead of the one before; ?valid_hours=."),
     ("/v1/cluster/gossip-key", "POST: another key of gossip."),

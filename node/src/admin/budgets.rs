@@ -40,7 +40,12 @@ pub(super) fn answer(member: &Member) -> Answer {
         }
         next = then;
     }
-    let all = budgets.iter().map(|(id, budget)| one(budget, &buckets.remove(id).unwrap_or_default(), now));
+    let all = budgets.iter().map(|(id, budget)| {
+        let mut shown = one(budget, &buckets.remove(id).unwrap_or_default(), now);
+        shown["reserved"] =
+            json!(replica.look(|state| state.quota().reserved(*id).cloned().unwrap_or_default()));
+        shown
+    });
     value(StatusCode::OK, &json!({"budgets": all.collect::<Vec<_>>()}))
 }
 

@@ -226,6 +226,7 @@ async fn act(admin: &Admin, (path, query): (&str, Option<&str>)) -> Answer {
             done.await
                 .unwrap_or_else(|why| answers::problem(StatusCode::INTERNAL_SERVER_ERROR, &why.to_string()))
         }
+        ("/v1/regions/release", _) => regions::release(member, query).await,
         ("/v1/snapshot", _) => nodes::snapshot(member).await,
         (_, Some((id, "forget"))) => nodes::forget(member, id).await,
         (_, Some((id, "promote"))) => nodes::promote(member, id).await,

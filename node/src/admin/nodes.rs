@@ -72,6 +72,7 @@ pub(super) fn summary(member: &Member) -> Value {
         "lag": last.saturating_sub(applied),
         "nodes": nodes(member),
         "wallet": {
+            "from": if member.wallet.is_regional() { "region" } else { "cluster" },
             "leases": stats.wallet.leases,
             "buckets": stats.wallet.allotments,
             "held": stats.wallet.held,

@@ -10,7 +10,7 @@ pub(crate) mod keys;
 pub(crate) mod ledger;
 pub(crate) mod look;
 pub(crate) mod refusals;
-mod regions;
+pub(crate) mod regions;
 pub(crate) mod resources;
 pub(crate) mod run;
 pub(crate) mod simulate_provider;

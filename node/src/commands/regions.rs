@@ -1,4 +1,4 @@
-//! Regions as `tollgate status` shows them, and `tollgate node recover`.
+//! Regions as `tollgate status` shows them, `tollgate region`, and `tollgate node recover`.
 
 use std::process::ExitCode;
 
@@ -7,23 +7,55 @@ use serde_json::Value;
 
 use super::ask::ask;
 use super::fail;
-use super::look::{print, table, word};
-use crate::settings::{Ask, Look};
+use super::look::escaped;
+use super::look::{print, show, table, word};
+use crate::settings::{Ask, Look, RegionCommand};
 
 /// So many budgets are named in a region's line.
 const MOST_NAMED: usize = 3;
 
+pub(crate) fn run(command: &RegionCommand) -> ExitCode {
+    match command {
+        RegionCommand::List(look) => show(look, "/v1/regions", listed),
+        RegionCommand::Release { region, ask: whom } => {
+            let region = escaped(region);
+            match ask(whom, Method::POST, &format!("/v1/regions/release?region={region}")) {
+                Ok(told) => {
+                    let told: Value = serde_json::from_str(&told).unwrap_or_default();
+                    print(&format!("free again in each bucket: {}\n", amounts(&told["released"], usize::MAX)))
+                }
+                Err(why) => fail(&why),
+            }
+        }
+    }
+}
+
 /// A table where there are several. An older node tells of none.
 pub(super) fn described(whom: &Ask) -> String {
     let told = ask(whom, Method::GET, "/v1/regions").unwrap_or_default();
-    let mut regions: Vec<Value> = serde_json::from_str(&told).unwrap_or_default();
-    if regions.len() < 2 {
-        return String::new();
+    let regions: Value = serde_json::from_str(&told).unwrap_or_default();
+    if regions[1].is_null() && regions[0]["quota"].is_null() {
+        String::new()
+    } else {
+        format!("\n{}", listed(&regions))
     }
+}
+
+fn listed(regions: &Value) -> String {
+    let (mut regions, mut notes) = (regions.as_array().cloned().unwrap_or_default(), Vec::new());
     for region in &mut regions {
+        if !region["withheld"][0].is_null() {
+            let (name, withheld) = (word(&region["name"]), amounts(&region["withheld"], MOST_NAMED));
+            notes.push(format!("withheld of each bucket, since {name} may have spent it: {withheld}; see `tollgate region release --help`\n"));
+        }
+        region["advances"] = amounts(&region["advances"], MOST_NAMED).into();
         region["trip"] = region["round_trip_ms"].as_f64().map(|ms| format!("{ms} ms")).into();
-        region["alone"] =
-            region["alone_s"].as_u64().map_or("for good".to_owned(), |s| format!("up to {s} s")).into();
+        region["alone"] = region["alone_s"]
+            .as_u64()
+            .map_or("for good".to_owned(), |s| {
+                if s < 120 { format!("up to {s} s") } else { format!("up to {} min", s / 60) }
+            })
+            .into();
         region["loss"] =
             if region["may_be_lost"] == true { "the rest goes on" } else { "no majority" }.into();
         region["holds"] = amounts(&region["holds"], MOST_NAMED).into();
@@ -37,9 +69,11 @@ pub(super) fn described(whom: &Ask) -> String {
         ("ROUND TRIP", "trip"),
         ("GOES ON ALONE", "alone"),
         ("WITHOUT IT", "loss"),
+        ("OWN QUOTA", "quota"),
         ("HOLDS", "holds"),
+        ("ADVANCES", "advances"),
     ];
-    format!("\n{}", table(&regions.into(), &columns))
+    table(&regions.into(), &columns) + &notes.concat()
 }
 
 /// Says what is lost; fails unless the cluster goes on.
@@ -51,9 +85,10 @@ pub(super) fn recover(look: &Look, path: &str) -> ExitCode {
     let told: Value = serde_json::from_str(&text).unwrap_or_default();
     let columns = [("LOST", "id"), ("NAME", "name"), ("ADDRESS", "address"), ("REGION", "region")];
     let costs = format!(
-        "{}\nheld by them, and counted as spent: {}\nthe last entry here is {}, from {} s ago: what they booked or changed after it is lost\n",
+        "{}\nheld by them, and counted as spent: {}\nadvanced to their regions, and withheld of each bucket: {}\nthe last entry here is {}, from {} s ago: what they booked or changed after it is lost\n",
         table(&told["lost_nodes"], &columns),
         amounts(&told["counted_as_spent"], usize::MAX),
+        amounts(&told["withheld"], usize::MAX),
         told["last_entry"],
         told["last_entry_age_s"],
     );

@@ -8,6 +8,7 @@ use tollgate_cluster::state::{Applied, Proposal};
 use tollgate_cluster::wallet::clock;
 use tollgate_crds::KeptBudget;
 use tollgate_ratelimit::ledger::outcome::Outcome;
+use tollgate_ratelimit::ledger::regions::RegionCommand;
 use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::{Command, Ledger};
 
@@ -31,6 +32,20 @@ pub(crate) fn commands(wanted: &[KeptBudget], ledger: &Ledger, now: Timestamp) -
     // `compile` has told of a time zone that nobody knows.
     let wanted = wanted.iter().filter_map(|kept| kept.definition(now, BOUNDARIES).ok());
     ledger.towards(wanted.collect(), now)
+}
+
+/// The same for their reserves. They follow the budgets that they are of.
+fn reserves(wanted: &[KeptBudget], ledger: &Ledger) -> impl Iterator<Item = Command> {
+    let differs = |kept: &&KeptBudget| match ledger.budget(&kept.budget.name) {
+        Some((id, known)) if let Some(reserved) = ledger.reserved(id) => {
+            known.is_away() || *reserved != kept.reserved
+        }
+        Some(_) | None => !kept.reserved.is_empty(),
+    };
+    let command = |kept: &KeptBudget| {
+        RegionCommand::Reserve { name: kept.budget.name.clone(), reserved: kept.reserved.clone() }.into()
+    };
+    wanted.iter().filter(differs).map(command)
 }
 
 /// Tells the ledger, whenever this node leads and something has changed.
@@ -63,7 +78,12 @@ async fn tell(active: &Active, member: &Member) -> bool {
     let Active { snapshot, standing, .. } = active;
     let due = member.node.replica().look(|state| {
         let is_newest = state.resources().revision() == standing.revision && standing.unread.is_empty();
-        is_newest.then(|| commands(snapshot.quota.budgets.all(), state.quota(), clock::stamp()))
+        let wanted = snapshot.quota.budgets.all();
+        is_newest.then(|| {
+            let mut due = commands(wanted, state.quota(), clock::stamp());
+            due.extend(reserves(wanted, state.quota()).filter(|_| state.knows_regions()));
+            due
+        })
     });
     let Some(due) = due else { return false };
     for some in due.chunks(MOST_COMMANDS) {
@@ -92,6 +112,7 @@ fn log((command, outcome): (&Command, &Outcome)) {
         | Command::CloseSession { .. }
         | Command::ForgetNode { .. }
         | Command::Adjust(_)
+        | Command::Region(_)
         | Command::Tick => return,
     };
     match outcome {

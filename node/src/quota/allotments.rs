@@ -5,6 +5,7 @@ use std::cell::RefCell;
 use std::sync::{Arc, PoisonError};
 
 use hashbrown::HashMap;
+use tollgate_cluster::wallet::NodeWallet;
 use tollgate_cluster::wallet::clock::stamp;
 use tollgate_crds::{BudgetTable, KeptBudget, RequestFacts};
 use tollgate_ratelimit::budget::{BucketName, Budget, BudgetId, Key};
@@ -80,6 +81,9 @@ thread_local! {
 #[derive(Default)]
 struct Known {
     revision: u64,
+    /// Whose allotments these are, and how often the wallet that pays had changed before.
+    wallet: Option<NodeWallet>,
+    changes: u64,
     budgets: HashMap<String, OfBudget>,
     allotments: usize,
     calls: Calls,
@@ -139,7 +143,7 @@ pub(crate) fn left_now(member: &Member, share: &Share) -> Left {
     Left { amount: left.amount.saturating_add(share.allotment.avail(member.wallet.now())), ..left }
 }
 
-/// What nobody has.
+/// What no node has, and this one may get.
 fn free(member: &Member, share: &Share) -> Left {
     member.node.replica().look(|state| {
         let (ledger, name) = (state.quota(), share.allotment.name());
@@ -147,11 +151,17 @@ fn free(member: &Member, share: &Share) -> Left {
         let budget = ledger.budget(&share.budget.budget.name).map(|(_, budget)| budget);
         let span = budget.and_then(|budget| budget.window.span_at(now));
         let bucket = span.and_then(|span| ledger.bucket_at(name, span.start, now));
+        // A region's group tells the world later than its nodes what it has lent them.
+        let allowed = bucket.as_ref().map(|bucket| Amount::try_from(bucket.allowed).unwrap_or(0));
         let (amount, whole) = match (bucket, budget) {
             (Some(bucket), _) => (Amount::try_from(bucket.free).unwrap_or(0), Some(bucket.whole)),
             (None, Some(Budget { window: Window::Rolling(rolling), .. })) => (rolling.burst, Some(now)),
             (None, _) => (budget.map_or(0, |budget| budget.limit), span.map(|span| span.end)),
         };
+        let untold = allowed.unwrap_or(amount).saturating_sub(share.allotment.leased_at(member.wallet.now()));
+        let reserved =
+            span.map_or(0, |span| ledger.reserved_elsewhere(name, span.start, &member.node.member().region));
+        let amount = amount.min(untold).saturating_sub(reserved);
         let whole = whole.filter(|whole| *whole != Timestamp::NEVER);
         Left { amount, until_ms: whole.map(|whole| whole.since(now)) }
     })
@@ -176,8 +186,9 @@ impl Known {
         booking: Booking<'_>,
     ) -> Result<Arc<Account>, NoAllotment> {
         let (revision, quota) = (config.revision, &config.snapshot.quota);
-        if revision > self.revision || self.allotments >= MOST_REMEMBERED {
-            *self = Self { revision, ..Self::default() };
+        let changes = member.wallet.changes();
+        if revision > self.revision || changes != self.changes || self.allotments >= MOST_REMEMBERED {
+            *self = Self { revision, changes, ..Self::default() };
         }
         if self.is_detailed != booking.region.is_some() {
             self.is_detailed = booking.region.is_some();
@@ -207,7 +218,8 @@ impl Known {
         if let Some(budget) = table.unread(facts) {
             return Err(NoAllotment::Unread { budget: budget.to_owned() });
         }
-        let Self { budgets, allotments, buffer, .. } = self;
+        let Self { budgets, allotments, buffer, wallet, .. } = self;
+        let wallet = &*wallet.get_or_insert_with(|| member.wallet.current());
         let mut shares = Vec::new();
         let mut failed = None;
         table.for_request(facts, buffer, |kept, key| {
@@ -215,7 +227,7 @@ impl Known {
                 return;
             }
             let share = match key {
-                Ok(key) => share(member, (budgets, allotments), kept, key),
+                Ok(key) => share((member, wallet), (budgets, allotments), kept, key),
                 Err(_too_long) => Err(NoAllotment::KeyTooLong { budget: kept.resource.clone() }),
             };
             match share {
@@ -223,12 +235,12 @@ impl Known {
                 Err(why) => failed = Some(why),
             }
         });
-        failed.map_or_else(|| Ok(shares.into_iter().collect()), Err)
+        failed.map_or_else(|| Ok(Shares::new(shares, Some(wallet.clone()))), Err)
     }
 }
 
 fn share(
-    member: &Member,
+    (member, wallet): (&Member, &NodeWallet),
     (budgets, count): (&mut HashMap<String, OfBudget>, &mut usize),
     kept: &KeptBudget,
     key: &str,
@@ -251,8 +263,7 @@ fn share(
         limit: kept.budget.limit,
     };
     let bucket = BucketName { budget: of_budget.id, key: key.clone() };
-    let allotment =
-        member.wallet.allotment(&bucket, &terms).map_err(|Full { most }| NoAllotment::Full { most })?;
+    let allotment = wallet.allotment(&bucket, &terms).map_err(|Full { most }| NoAllotment::Full { most })?;
     let share = Share { budget: Arc::clone(&of_budget.kept), allotment, looked: Arc::default() };
     of_budget.allotments.insert(key, share.clone());
     *count += 1;

@@ -3,6 +3,7 @@
 use std::ops::Deref;
 use std::sync::{Arc, Mutex};
 
+use tollgate_cluster::wallet::NodeWallet;
 use tollgate_crds::KeptBudget;
 use tollgate_ratelimit::time::NodeTime;
 use tollgate_ratelimit::unit::{Amount, Unit};
@@ -32,10 +33,16 @@ pub(crate) struct Shares {
     all: Box<[Share]>,
     /// The same allotments again, as reservations hold them.
     allotments: Arc<[Arc<Allotment>]>,
+    /// Whose allotments they are, and which books the request. None in tests alone.
+    wallet: Option<NodeWallet>,
     pub(super) scarcest: Mutex<Option<Scarcest>>,
 }
 
 impl Shares {
+    pub(crate) const fn wallet(&self) -> &NodeWallet {
+        self.wallet.as_ref().expect("a request's shares are looked up in a wallet")
+    }
+
     pub(crate) fn allotments(&self) -> &Arc<[Arc<Allotment>]> {
         &self.allotments
     }
@@ -46,21 +53,19 @@ impl Shares {
         if !self.all.iter().any(counts_cost) {
             return self;
         }
-        Arc::new(self.all.iter().filter(|share| !counts_cost(share)).cloned().collect())
+        Arc::new(Self::new(self.all.iter().filter(|share| !counts_cost(share)).cloned(), self.wallet.clone()))
     }
 
     /// All but one.
     pub(crate) fn without(&self, part: usize) -> Self {
         let others = self.all.iter().enumerate().filter(|(at, _)| *at != part);
-        others.map(|(_, share)| share.clone()).collect()
+        Self::new(others.map(|(_, share)| share.clone()), self.wallet.clone())
     }
-}
 
-impl FromIterator<Share> for Shares {
-    fn from_iter<I: IntoIterator<Item = Share>>(shares: I) -> Self {
+    pub(super) fn new(shares: impl IntoIterator<Item = Share>, wallet: Option<NodeWallet>) -> Self {
         let all: Box<[Share]> = shares.into_iter().collect();
         let allotments = all.iter().map(|share| Arc::clone(&share.allotment)).collect();
-        Self { all, allotments, scarcest: Mutex::default() }
+        Self { all, allotments, wallet, scarcest: Mutex::default() }
     }
 }
 

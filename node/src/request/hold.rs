@@ -136,7 +136,7 @@ pub(super) fn is_paid_by(
 ) -> bool {
     let account = account(gateway, plan, accepted, candidate);
     account
-        .is_ok_and(|account| account.shares.iter().any(|one| Arc::ptr_eq(&one.allotment, &share.allotment)))
+        .is_ok_and(|account| account.shares.iter().any(|one| one.allotment.name() == share.allotment.name()))
 }
 
 /// One candidate's hold on its way.
@@ -214,7 +214,7 @@ impl Asking<'_> {
     }
 
     /// Holds what an answer of this length may cost, and waits for it until then. The inner error: a shorter one may be had.
-    async fn reserve(&mut self, one: Try, until: Instant) -> Result<Result<Held, No>, No> {
+    async fn reserve(&mut self, one: Try, mut until: Instant) -> Result<Result<Held, No>, No> {
         let mut looked_up = false;
         loop {
             let (amounts, most) = (self.weight.amounts(one.length)?, self.weight.most(one.length));
@@ -227,16 +227,19 @@ impl Asking<'_> {
             };
             let patience = until.saturating_duration_since(Instant::now());
             let asked = (shares.allotments(), &amounts[..]);
-            let Refused { part, why } =
-                match self.gateway.member.wallet.reserve(asked, &intent, patience).await {
-                    Ok(reservation) => return Ok(Ok(self.weight.held(reservation, one))),
-                    Err(refused) => refused,
-                };
+            let Refused { part, why } = match shares.wallet().reserve(asked, &intent, patience).await {
+                Ok(reservation) => return Ok(Ok(self.weight.held(reservation, one))),
+                Err(refused) => refused,
+            };
             if matches!(why, Why::NotKept { .. }) && !looked_up {
                 // The budget was made anew, under another number.
                 quota::forget(&shares[part].budget);
                 self.weight.account = account(self.gateway, self.plan, self.accepted, self.candidate)?;
                 looked_up = true;
+            } else if !looked_up && !shares.wallet().is(&self.gateway.member.wallet.current()) {
+                // Another ledger has taken over meanwhile.
+                self.weight.account = account(self.gateway, self.plan, self.accepted, self.candidate)?;
+                (looked_up, until) = (true, Instant::now() + self.gateway.admission_wait());
             } else if self.has_alternative(part) {
                 self.weight.account = Arc::new(self.weight.account.without(part));
             } else {

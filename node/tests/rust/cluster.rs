@@ -18,6 +18,8 @@ pub(crate) struct Cluster {
     kubeconfig: Option<String>,
     /// The places of those that never vote.
     learners: Vec<usize>,
+    /// Where the first ones stand.
+    pub(crate) regions: Vec<&'static str>,
     /// What all have in their environment.
     variables: Vec<(String, String)>,
 }
@@ -33,6 +35,13 @@ impl Cluster {
         let mut cluster = Self::empty(3, manifest);
         cluster.variables = variables.iter().map(|&(name, value)| (name.into(), value.into())).collect();
         cluster.grow(3).await;
+        cluster
+    }
+
+    /// A node in each of these regions. Only the first one votes.
+    pub(crate) async fn spread(regions: &[&'static str], manifest: &str) -> Self {
+        let mut cluster = Self { regions: regions.to_vec(), ..Self::empty(1, manifest) };
+        cluster.grow(regions.len()).await;
         cluster
     }
 
@@ -61,6 +70,7 @@ impl Cluster {
             wanted,
             kubeconfig: None,
             learners: Vec::new(),
+            regions: Vec::new(),
             variables: Vec::new(),
         }
     }
@@ -102,6 +112,7 @@ impl Cluster {
         if self.learners.contains(&place) {
             arguments.push("--learner");
         }
+        arguments.extend(self.regions.get(place).into_iter().flat_map(|region| ["--region", region]));
         let manifest = if first { self.manifest.as_str() } else { "" };
         let mut variables: Vec<_> = self.variables.iter().map(|(name, value)| (&**name, &**value)).collect();
         if let Some(kubeconfig) = &self.kubeconfig {

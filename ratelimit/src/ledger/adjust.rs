@@ -33,6 +33,7 @@ impl Ledger {
                 held.lowered = true;
             }
             self.limit_changed(slot, nudges);
+            self.tell_outlooks(slot);
         }
         for (key, change) in &entry.rows {
             self.rows.change(key, change);

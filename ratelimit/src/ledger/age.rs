@@ -15,6 +15,7 @@ const LATE_AFTER_MS: u64 = 7 * DAY_MS;
 impl Ledger {
     pub(super) fn tick(&mut self, nudges: &mut Vec<Nudge>) -> Outcome {
         self.fence_silent();
+        self.age_groups();
         for slot in self.take_due() {
             self.close_or_wait(slot, nudges);
         }

@@ -159,10 +159,19 @@ impl Ledger {
 
     /// To be done before anything is booked as spent: a rolling window that was full until now made nothing free meanwhile.
     pub(super) fn mint(&mut self, bucket: u32) {
+        if self.borrower().is_some() {
+            return self.refill(bucket);
+        }
         let bucket = &mut self.buckets[bucket];
         if let Some(entry) = self.budgets.get(&bucket.budget) {
-            bucket.mint(&entry.budget, self.now);
+            bucket.mint(entry, self.now);
         }
+    }
+
+    /// What is neither spent nor leased of a bucket.
+    pub(super) fn free(&self, slot: u32) -> i128 {
+        let bucket = &self.buckets[slot];
+        self.budgets.get(&bucket.budget).map_or(0, |entry| bucket.free(&entry.budget))
     }
 
     /// Unspent value becomes free again.
@@ -183,6 +192,7 @@ impl Ledger {
         let bucket = &mut self.buckets[lease.bucket];
         bucket.outstanding -= amount;
         bucket.spent += amount;
+        self.spend_reserved(slot, amount);
     }
 }
 

@@ -2,8 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::Entry;
 use super::lease::NONE;
-use crate::budget::{Budget, BudgetId, Key};
+use crate::budget::{BucketName, Budget, BudgetId, Key};
 use crate::time::{Span, Timestamp};
 use crate::unit::{Amount, MOST_AMOUNT};
 use crate::window::{Window, rolling};
@@ -20,7 +21,7 @@ pub(crate) struct Bucket {
     pub(crate) outstanding: Amount,
     /// What operators added, or took.
     pub(crate) adjusted: i64,
-    /// Only for rolling windows.
+    /// For rolling windows; and in a region's ledger, where it is what the world has lent.
     pub(crate) minted: Option<Box<Minted>>,
     pub(crate) first_lease: u32,
     pub(crate) leases: u32,
@@ -70,11 +71,15 @@ impl Bucket {
         self.allowed(rule) - i128::from(self.spent) - i128::from(self.outstanding)
     }
 
-    /// What may be granted now.
-    pub(crate) fn grantable(&self, rule: &Budget) -> Amount {
+    pub(crate) fn name(&self) -> BucketName {
+        BucketName { budget: self.budget, key: self.key.clone() }
+    }
+
+    /// What may be granted where so much is free.
+    pub(crate) fn grantable(&self, free: i128) -> Amount {
         // Past the largest amount nothing is granted: sums stay within what an `Amount` holds.
         let room = i128::from(MOST_AMOUNT) - i128::from(self.spent) - i128::from(self.outstanding);
-        Amount::try_from(self.free(rule).min(room)).unwrap_or(0)
+        Amount::try_from(free.min(room)).unwrap_or(0)
     }
 
     /// The most that it ever has to give. A rolling window makes good for what was taken from it.
@@ -93,13 +98,14 @@ impl Bucket {
     }
 
     /// Makes free what a rolling window owes since it was last looked at.
-    pub(crate) fn mint(&mut self, rule: &Budget, now: Timestamp) {
+    pub(crate) fn mint(&mut self, entry: &Entry, now: Timestamp) {
+        let rule = &entry.budget;
         let Window::Rolling(rolling) = &rule.window else { return };
         let free = self.free(rule);
         let Some(minted) = &mut self.minted else { return };
         let room = i128::from(rolling.burst) - free - i128::from(self.outstanding);
         let room = Amount::try_from(room).unwrap_or(0);
-        let fresh = rolling.mint(rule.limit, &mut minted.state, now, room);
+        let fresh = rolling.mint(rule.limit.saturating_sub(entry.ceded), &mut minted.state, now, room);
         minted.total = minted.total.saturating_add(fresh);
     }
 

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::regions::RegionCommand;
 use super::rows::{Change, Row, RowKey};
 use crate::budget::{BucketName, Budget};
 use crate::time::Timestamp;
@@ -66,6 +67,8 @@ pub enum Command {
     Adjust(Box<Adjustment>),
     /// Time has passed: windows close, silent sessions are fenced, old rows fold.
     Tick,
+    /// About regions. Since data format 3.
+    Region(Box<RegionCommand>),
 }
 
 /// What one session has to say. Applied once: a sequence number that was seen already gets the same answer again.

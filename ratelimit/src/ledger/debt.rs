@@ -24,6 +24,7 @@ impl Ledger {
         let is_counted_only = entry.budget.enforcement == Enforcement::Shadow;
         self.owe(place, if is_counted_only { 0 } else { amount });
         self.buckets[place].spent += amount;
+        self.spend_reserved(slot, amount);
     }
 
     /// Overrun that the bucket can pay for is no debt any more.
@@ -33,9 +34,7 @@ impl Ledger {
         if open == 0 {
             return;
         }
-        let bucket = &self.buckets[lease.bucket];
-        let Some(entry) = self.budgets.get(&bucket.budget) else { return };
-        let lacking = (-bucket.free(&entry.budget)).max(0);
+        let lacking = (-self.free_for(lease.bucket, lease.session)).max(0);
         let still_open = Amount::try_from(lacking).unwrap_or(open).min(open);
         self.leases[slot].covered += open - still_open;
     }
@@ -83,5 +82,6 @@ impl Ledger {
         let bucket = &mut self.buckets[slot];
         let debt = i64::try_from(debt).unwrap_or(most);
         bucket.adjusted = bucket.adjusted.saturating_sub(debt).max(-most);
+        self.recall_owed(slot);
     }
 }

@@ -4,7 +4,7 @@ use super::bucket::most_at_once;
 use super::command::SessionId;
 use super::limits::MOST_BUDGETS;
 use super::outcome::{Nudge, Outcome, Rejected};
-use super::{Closed, Entry, Ledger};
+use super::{Entry, Ledger};
 use crate::budget::{Budget, BudgetId};
 use crate::fault::{self, Fault};
 use crate::time::Timestamp;
@@ -34,17 +34,9 @@ impl Ledger {
         }
         self.next_budget += 1;
         let id = BudgetId(self.next_budget);
-        let entry = Entry {
-            budget: budget.clone(),
-            deleted: false,
-            open_buckets: 0,
-            lowered: false,
-            overran: false,
-            closed: std::collections::BTreeMap::new(),
-            earlier: Closed::NOTHING,
-        };
-        self.budgets.insert(id, entry);
+        self.budgets.insert(id, Entry::new(budget.clone()));
         self.names.insert(budget.name.clone(), id);
+        self.brief_all(id);
         Outcome::BudgetSet { budget: id }
     }
 
@@ -89,6 +81,7 @@ impl Ledger {
             self.limit_changed(slot, nudges);
             self.close_if_over(slot); // A rolling one that nobody holds is full at another time now.
         }
+        self.brief_all(id);
         Outcome::BudgetSet { budget: id }
     }
 
@@ -99,6 +92,7 @@ impl Ledger {
         if bucket.free(&entry.budget) < 0 {
             self.recall(slot, None::<SessionId>, nudges);
         } else {
+            self.recall_owed(slot);
             self.tell_denied(slot, nudges);
         }
     }
@@ -112,6 +106,7 @@ impl Ledger {
             self.recall(slot, None, nudges);
             self.close_if_over(slot);
         }
+        self.brief_all(id);
         Outcome::Done
     }
 
@@ -127,6 +122,7 @@ impl Ledger {
                         self.find_end(slot);
                         self.close_if_over(slot); // A debt may have waited for a window that pays it.
                     }
+                    self.brief_all(id);
                     Outcome::Done
                 }
                 Err(invalid) => Outcome::Rejected(Rejected::invalid(invalid.field, invalid.expected)),
@@ -138,7 +134,7 @@ impl Ledger {
     }
 
     /// Walks through all buckets: budgets change seldom.
-    fn buckets_of(&self, id: BudgetId) -> Vec<u32> {
+    pub(super) fn buckets_of(&self, id: BudgetId) -> Vec<u32> {
         self.buckets.iter().filter(|(_, bucket)| bucket.budget == id).map(|(slot, _)| slot).collect()
     }
 }

@@ -4,8 +4,9 @@
 use super::Ledger;
 use super::bucket::Bucket;
 use super::command::SessionId;
-use super::lease::{Chain, Recall};
+use super::lease::{Chain, Lease, Recall};
 use super::outcome::{LeaseState, Nudge, Verdict, Why};
+use super::regions::Urgency;
 use super::session::is_superseded;
 use crate::fault::{self, Fault};
 use crate::unit::{Amount, MOST_AMOUNT};
@@ -14,9 +15,9 @@ use crate::unit::{Amount, MOST_AMOUNT};
 /// last tokens are not stranded and no lease is so small that it costs a round trip each request.
 const SHARES_A_HOLDER: u64 = 2;
 /// A holder that kept what it needs, or was not heard of, is asked again after this long.
-const RECALL_AGAIN_MS: u64 = 500;
+pub(super) const RECALL_AGAIN_MS: u64 = 500;
 /// What a silent node holds may come back with it: look again after this long.
-const SILENT_AGAIN_MS: u64 = 5_000;
+pub(super) const SILENT_AGAIN_MS: u64 = 5_000;
 
 /// A bucket is scarce when less than this part of it is unspent (reference 3.14).
 const SCARCE_PART: i128 = 10;
@@ -28,6 +29,21 @@ pub(super) struct Ask {
     pub(super) need: Amount,
     /// What the asking node has beside it.
     pub(super) idle: Amount,
+}
+
+/// What could come to a lease that was refused.
+#[derive(Clone, Copy)]
+pub(super) struct Reach {
+    /// What its holder has beside its need.
+    pub(super) idle: Amount,
+    /// What would lack if all came back that can.
+    pub(super) missing: Amount,
+    /// What silent sessions hold.
+    pub(super) silent: Amount,
+    /// Some holder was not asked lately.
+    pub(super) may_recall: bool,
+    /// Some of it is held by requests that will end.
+    is_held: bool,
 }
 
 /// How much to grant: the wish, but no more than a share of what is free, unless the need is larger. Less than the need
@@ -72,9 +88,11 @@ impl Ledger {
     }
 
     fn is_scarce(&self, bucket: u32) -> bool {
+        let elsewhere = if self.borrower().is_some() { self.left_in_world(bucket) } else { Some(0) };
+        let Some(elsewhere) = elsewhere else { return false };
         let bucket = &self.buckets[bucket];
         let Some(entry) = self.budgets.get(&bucket.budget) else { return false };
-        let unspent = bucket.free(&entry.budget) + i128::from(bucket.outstanding);
+        let unspent = bucket.free(&entry.budget) + i128::from(bucket.outstanding) + i128::from(elsewhere);
         unspent * SCARCE_PART < i128::from(bucket.most(&entry.budget))
     }
 
@@ -99,33 +117,56 @@ impl Ledger {
         if bucket.window.end <= now || is_superseded {
             return Decision::Deny(Verdict::Exhausted { until: bucket.window.end });
         }
-        let rule = &entry.budget;
-        bucket.mint(rule, now);
+        let (session, mut holders) = (lease.session, bucket.leases);
+        self.mint(bucket_slot);
+        if self.borrower().is_some() {
+            self.note_use(bucket_slot);
+            // What lies idle on a node is missed sooner in a region, and asking again costs less.
+            holders = holders.max(u32::try_from(self.sessions.len()).unwrap_or(u32::MAX));
+        }
         // A lease counts no further than a bucket: its holder closes it when idle, and begins another.
-        let free = bucket.grantable(rule).min(room);
-        let granted = size(ask, free, bucket.leases);
+        let granted = size(ask, self.grantable(bucket_slot, session).min(room), holders);
         if granted > 0 || ask.need == 0 {
             return Decision::Grant(granted);
         }
-        self.refuse(slot, ask)
+        let reach = self.reach(slot, ask);
+        if self.borrower().is_some() {
+            self.refuse_borrowed(bucket_slot, ask, reach)
+        } else {
+            self.refuse(bucket_slot, ask, reach)
+        }
     }
 
     /// Why there is nothing for `ask`, from the most final reason to the least.
-    fn refuse(&self, asking: u32, ask: Ask) -> Decision {
-        let bucket = &self.buckets[self.leases[asking].bucket];
+    fn refuse(&self, slot: u32, ask: Ask, reach: Reach) -> Decision {
+        let bucket = &self.buckets[slot];
         let rule = &self.budgets[&bucket.budget].budget;
+        let Reach { idle, missing, silent, may_recall, is_held } = reach;
         let most = bucket.most(rule);
-        let own = &self.leases[asking];
-        let idle = ask.idle.min(own.outstanding());
         if ask.need.saturating_add(idle) > most {
             return Decision::Deny(Verdict::TooLarge { limit: most });
         }
+        match (missing, may_recall, is_held) {
+            (0, true, _) => Decision::Recall,
+            (0, false, true) => Decision::Deny(Verdict::Held),
+            _ => {
+                let until = bucket.when(rule, self.now, missing);
+                let may_return = silent > 0 && missing <= silent;
+                let until = if may_return { until.min(self.now.plus(SILENT_AGAIN_MS)) } else { until };
+                Decision::Deny(Verdict::Exhausted { until })
+            }
+        }
+    }
+
+    fn reach(&self, asking: u32, ask: Ask) -> Reach {
+        let own = &self.leases[asking];
+        let (idle, withheld) = (ask.idle.min(own.outstanding()), self.withheld(own.bucket, own.session));
         // Its own requests will end, too.
-        let mut held = own.outstanding() > idle;
-        let mut recall = false;
-        let mut in_reach = bucket.free(rule) + i128::from(own.outstanding() - idle);
-        let mut silent: i128 = 0;
-        for (slot, lease) in self.chain(bucket) {
+        let mut is_held = own.outstanding() > idle;
+        let (mut may_recall, mut silent) = (withheld.advanced > 0, withheld.silent);
+        let mut in_reach =
+            self.free(own.bucket) - silent - withheld.barred + i128::from(own.outstanding() - idle);
+        for (slot, lease) in self.chain(&self.buckets[own.bucket]) {
             if slot == asking || lease.outstanding() == 0 {
                 continue;
             }
@@ -135,26 +176,16 @@ impl Ledger {
             }
             in_reach += i128::from(lease.outstanding());
             if lease.session == own.session {
-                held = true; // Laid down, with requests that will end.
+                is_held = true; // Laid down, with requests that will end.
                 continue;
             }
             match lease.recall {
-                Recall::Answered(at) if self.now.since(at) < RECALL_AGAIN_MS => held = true,
-                Recall::No | Recall::Asked(_) | Recall::Answered(_) => recall = true,
+                Recall::Answered(at) if self.now.since(at) < RECALL_AGAIN_MS => is_held = true,
+                Recall::No | Recall::Asked(_) | Recall::Answered(_) => may_recall = true,
             }
         }
-        // Not even if all of it came back.
         let missing = Amount::try_from(i128::from(ask.need) - in_reach).unwrap_or(0);
-        match (missing, recall, held) {
-            (0, true, _) => Decision::Recall,
-            (0, false, true) => Decision::Deny(Verdict::Held),
-            _ => {
-                let until = bucket.when(rule, self.now, missing);
-                let may_return = silent > 0 && i128::from(missing) <= silent;
-                let until = if may_return { until.min(self.now.plus(SILENT_AGAIN_MS)) } else { until };
-                Decision::Deny(Verdict::Exhausted { until })
-            }
-        }
+        Reach { idle, missing, silent: Amount::try_from(silent).unwrap_or(Amount::MAX), may_recall, is_held }
     }
 
     /// So that its holder is told when there is as much again.
@@ -164,7 +195,7 @@ impl Ledger {
         self.buckets[lease.bucket].denied += u32::from(need > 0);
     }
 
-    fn hand_out(&mut self, slot: u32, amount: Amount) {
+    pub(super) fn hand_out(&mut self, slot: u32, amount: Amount) {
         if amount == 0 {
             return;
         }
@@ -181,6 +212,7 @@ impl Ledger {
 
     /// Asks every holder of the bucket but one to give back what it does not need.
     pub(super) fn recall(&mut self, bucket: u32, but: Option<SessionId>, nudges: &mut Vec<Nudge>) {
+        self.recall_groups(bucket, but, if but.is_some() { Urgency::Needed } else { Urgency::Owed });
         let now = self.now;
         let mut at = self.buckets[bucket].first_lease;
         while let Some(lease) = self.leases.get_mut(at) {
@@ -191,7 +223,11 @@ impl Ledger {
                 // Nobody knows whether it was heard.
                 Recall::Asked(at) | Recall::Answered(at) => now.since(at) >= RECALL_AGAIN_MS,
             };
-            if !due || lease.outstanding() == 0 || Some(lease.session) == but {
+            if !due
+                || lease.outstanding() == 0
+                || Some(lease.session) == but
+                || self.regions.is_group(lease.session)
+            {
                 continue;
             }
             lease.recall = Recall::Asked(now);
@@ -202,25 +238,42 @@ impl Ledger {
 
     /// Tells those who were refused that there is as much as they needed.
     pub(super) fn tell_denied(&mut self, bucket: u32, nudges: &mut Vec<Nudge>) {
-        let now = self.now;
-        let Some(held) = self.buckets.get_mut(bucket).filter(|bucket| bucket.denied > 0) else { return };
-        let Some(entry) = self.budgets.get(&held.budget) else { return };
-        if entry.deleted || held.window.end <= now {
+        if self.buckets.get(bucket).is_none() {
+            return;
+        }
+        if self.borrower().is_some() {
+            self.note_news(bucket);
+        }
+        self.serve_groups(bucket);
+        let held = &self.buckets[bucket];
+        let is_over = || {
+            self.budgets.get(&held.budget).is_none_or(|entry| entry.deleted) || held.window.end <= self.now
+        };
+        if held.denied == 0 || is_over() {
             return; // Nothing of it is granted any more, whatever is free.
         }
-        held.mint(&entry.budget, now);
-        let free = held.grantable(&entry.budget);
-        let mut at = held.first_lease;
-        while let Some(lease) = self.leases.get_mut(at) {
-            let slot = at;
-            at = lease.next;
-            if lease.denied_need == 0 || lease.denied_need > free {
-                continue;
+        self.mint(bucket);
+        let free = self.free(bucket);
+        self.tell_changed(bucket, nudges, |ledger, lease| {
+            i128::from(lease.denied_need) <= free
+                && lease.denied_need <= ledger.grantable(bucket, lease.session)
+        });
+    }
+
+    /// Tells all who were refused to ask again.
+    pub(super) fn tell_all_denied(&mut self, bucket: u32, nudges: &mut Vec<Nudge>) {
+        self.tell_changed(bucket, nudges, |_, _| true);
+    }
+
+    fn tell_changed(&mut self, bucket: u32, nudges: &mut Vec<Nudge>, helps: impl Fn(&Self, &Lease) -> bool) {
+        let mut at = self.buckets[bucket].first_lease;
+        while let Some(lease) = self.leases.get(at) {
+            let slot = std::mem::replace(&mut at, lease.next);
+            if lease.denied_need > 0 && helps(self, lease) {
+                nudges.push(Nudge { session: lease.session, lease: self.lease_id(slot), why: Why::Changed });
+                self.leases[slot].denied_need = 0;
+                self.buckets[bucket].denied -= 1;
             }
-            lease.denied_need = 0;
-            let session = lease.session;
-            self.buckets[bucket].denied -= 1;
-            nudges.push(Nudge { session, lease: self.lease_id(slot), why: Why::Changed });
         }
     }
 
@@ -229,7 +282,7 @@ impl Ledger {
     }
 }
 
-enum Decision {
+pub(super) enum Decision {
     Grant(Amount),
     Deny(Verdict),
     Recall,

@@ -3,7 +3,7 @@
 //!
 //! ```text
 //!  Command ─▶ apply ─▶ batch ─▶ item: absorb totals, then grant ─▶ Answer
-//!                 ├──▶ define · adjust · session
+//!                 ├──▶ define · adjust · session · regions
 //!                 └──▶ age: windows close, the silent are fenced, rows fold
 //! ```
 //!
@@ -24,6 +24,7 @@ mod lease;
 pub mod limits;
 mod open;
 pub mod outcome;
+pub mod regions;
 pub mod rows;
 mod session;
 mod slab;
@@ -40,6 +41,7 @@ use self::command::{Adjustment, Batch, Command, NodeId, SessionId};
 use self::index::Index;
 use self::lease::Lease;
 use self::outcome::{Applied, Nudge, Outcome};
+use self::regions::Regions;
 use self::rows::{Row, RowKey, Rows};
 use self::session::Session;
 use self::slab::Slab;
@@ -72,6 +74,9 @@ pub struct Ledger {
     incarnations: BTreeMap<NodeId, u64>,
     rows: Rows,
     adjustments: VecDeque<Booked>,
+    regions: Regions,
+    /// See [`Ledger::place`].
+    places: BTreeMap<NodeId, String>,
     /// Which leases each session has. Derived from the leases.
     held: BTreeMap<SessionId, BTreeSet<u32>>,
     /// Which buckets to look at, and when. Derived from the buckets.
@@ -93,6 +98,9 @@ pub(crate) struct Entry {
     pub(crate) closed: BTreeMap<Timestamp, Closed>,
     /// All older ones together.
     pub(crate) earlier: Closed,
+    /// The part of a rolling limit that groups make free by themselves just now. Derived from them.
+    #[serde(skip)]
+    pub(crate) ceded: Amount,
 }
 
 /// The sum of a window's buckets, after the last of them was closed.
@@ -130,6 +138,7 @@ impl Ledger {
     pub fn apply(&mut self, command: &Command, stamp: Timestamp) -> Applied {
         let backwards = fault::planted(Fault::TimeRunsBack);
         self.now = if backwards { stamp } else { self.now.max(stamp) };
+        self.notice_silence();
         let mut nudges = Vec::new();
         let outcome = match command {
             Command::Batches(batches) => self.batches(batches, &mut nudges),
@@ -141,6 +150,7 @@ impl Ledger {
             Command::ForgetNode { node } => self.forget_node(*node),
             Command::Adjust(entry) => self.adjust(entry, &mut nudges),
             Command::Tick => self.tick(&mut nudges),
+            Command::Region(command) => self.region_command(command, &mut nudges),
         };
         debug_assert_eq!(self.check_if_small(), Ok(()), "after {command:?}");
         Applied { outcome, nudges }
@@ -165,7 +175,9 @@ impl Ledger {
     /// Adds to a row. An hour that has not come yet is a node's clock running ahead: it is this one.
     fn book(&mut self, key: &RowKey, row: &Row) {
         let now = self.now.hour();
-        if key.hour > now {
+        if self.borrower().is_some() {
+            self.pass_row_on(key, row);
+        } else if key.hour > now {
             let key = RowKey { hour: now, ..key.clone() };
             self.rows.add(&key, row);
         } else {

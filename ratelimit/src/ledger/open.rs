@@ -8,7 +8,7 @@ use super::lease::{Lease, NONE};
 use super::limits::{MOST_BUCKETS, MOST_CLOSED_WINDOWS, MOST_LEASES};
 use super::outcome::Rejected;
 use super::{Closed, Entry, Ledger};
-use crate::budget::BucketName;
+use crate::budget::{BucketName, Budget};
 use crate::fault::{self, Fault};
 use crate::key::MOST_KEY_BYTES;
 use crate::time::{Span, Timestamp};
@@ -28,7 +28,9 @@ impl Ledger {
     /// calendar has run out, the one that will be the next window's, of which nothing can be had before.
     pub(super) fn bucket_to_charge(&mut self, name: &BucketName) -> Result<u32, Rejected> {
         let window = match self.current_window(name) {
-            Err(Rejected::NoWindow) => self.budgets[&name.budget].budget.window.span_to_pay(self.now),
+            Err(Rejected::NoWindow) => {
+                self.numbered(name.budget).and_then(|rule| rule.window.span_to_pay(self.now))
+            }
             known => Some(known?),
         };
         self.bucket_in(name, window.ok_or(Rejected::NoWindow)?)
@@ -58,6 +60,9 @@ impl Ledger {
     }
 
     pub(super) fn current_window(&self, name: &BucketName) -> Result<Span, Rejected> {
+        if self.awaits(name.budget) {
+            return Err(Rejected::NoWindow); // Not yet: what was spent without a lease is told again.
+        }
         let entry = self.budgets.get(&name.budget).filter(|entry| !entry.deleted);
         let entry = entry.ok_or(Rejected::UnknownBudget)?;
         let late = if fault::planted(Fault::WindowOffByOne) { 50 } else { 0 };
@@ -65,9 +70,13 @@ impl Ledger {
         entry.budget.window.span_at(at).ok_or(Rejected::NoWindow)
     }
 
+    /// The open bucket of that name whose window begins at `start`.
+    pub(super) fn find(&self, name: &BucketName, start: Timestamp) -> Option<u32> {
+        self.index.find(Sought { budget: name.budget, key: &name.key, start }, &self.buckets)
+    }
+
     fn bucket_in(&mut self, name: &BucketName, window: Span) -> Result<u32, Rejected> {
-        let sought = Sought { budget: name.budget, key: &name.key, start: window.start };
-        if let Some(slot) = self.index.find(sought, &self.buckets) {
+        if let Some(slot) = self.find(name, window.start) {
             return Ok(slot);
         }
         if name.key.0.len() > MOST_KEY_BYTES {
@@ -87,6 +96,7 @@ impl Ledger {
         entry.open_buckets += 1;
         self.index.insert(slot, &self.buckets);
         self.look_again(slot, window.end);
+        self.take_advance(slot);
         Some(slot)
     }
 
@@ -132,6 +142,11 @@ impl Ledger {
 
     /// Ends a lease whose holder will never say what it spent: it counts as spent in full.
     pub(super) fn forfeit(&mut self, slot: u32) {
+        self.count_as_spent(slot);
+        self.unlink(slot);
+    }
+
+    pub(super) fn count_as_spent(&mut self, slot: u32) {
         let lease = &self.leases[slot];
         let (bucket, left) = (lease.bucket, lease.outstanding());
         self.mint(bucket);
@@ -141,7 +156,6 @@ impl Ledger {
             self.spend(slot, left);
             *self.forfeited.entry(bucket).or_default() += left;
         }
-        self.unlink(slot);
     }
 
     fn unlink(&mut self, slot: u32) {
@@ -149,6 +163,7 @@ impl Ledger {
         if let Some(held) = self.held.get_mut(&lease.session) {
             held.remove(&slot);
         }
+        self.regions.forget_lease(lease.session, slot);
         let bucket = &mut self.buckets[lease.bucket];
         bucket.leases -= 1;
         bucket.denied -= u32::from(lease.denied_need > 0);
@@ -170,6 +185,9 @@ impl Ledger {
     /// Closes a bucket that nobody holds a part of and whose time is over, or that is like one that was never opened; has
     /// another look later at one that will be.
     pub(super) fn close_if_over(&mut self, slot: u32) {
+        if self.borrower().is_some() {
+            return self.note_news(slot); // A report closes it.
+        }
         let now = self.now;
         let Some(bucket) = self.buckets.get_mut(slot).filter(|bucket| bucket.first_lease == NONE) else {
             return;
@@ -186,7 +204,7 @@ impl Ledger {
             return;
         }
         // A rolling bucket that is full again is like one that was never opened.
-        bucket.mint(&entry.budget, now);
+        bucket.mint(entry, now);
         let missing = i128::from(most_at_once(&entry.budget)) - bucket.free(&entry.budget);
         match Amount::try_from(missing) {
             Ok(0) => self.close(slot),
@@ -198,11 +216,12 @@ impl Ledger {
         }
     }
 
-    fn close(&mut self, slot: u32) {
+    pub(super) fn close(&mut self, slot: u32) {
         let debt = self.debt(slot);
         self.forget_due(slot);
         self.index.remove(slot, &self.buckets);
         self.overruns.remove(&slot);
+        self.regions.forget_bucket(slot);
         let Some(bucket) = self.buckets.remove(slot) else { return };
         let forfeited = self.forfeited.remove(&slot).unwrap_or_default();
         let Some(entry) = self.budgets.get_mut(&bucket.budget) else { return };
@@ -224,6 +243,19 @@ impl Ledger {
 }
 
 impl Entry {
+    pub(super) const fn new(budget: Budget) -> Self {
+        Self {
+            budget,
+            deleted: false,
+            open_buckets: 0,
+            lowered: false,
+            overran: false,
+            closed: std::collections::BTreeMap::new(),
+            earlier: Closed::NOTHING,
+            ceded: 0,
+        }
+    }
+
     /// Adds a closed bucket to its window's sum; the oldest windows fold into one.
     fn remember(&mut self, one: &Closed) {
         match self.closed.get_mut(&one.window.start) {

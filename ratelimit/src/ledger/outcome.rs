@@ -151,6 +151,8 @@ pub enum Verdict {
     },
     /// The budget was taken away: what is out still settles, and nobody need ask for more of it.
     NotKept,
+    /// Said by a region's ledger alone: it has no more, and is cut off from the world's.
+    Unreachable,
 }
 
 /// Something that a session should know before it asks again.

@@ -6,6 +6,7 @@ use super::Ledger;
 use super::command::{LeaseId, NodeId, SessionId};
 use super::limits::{MOST_NODES, MOST_SESSIONS};
 use super::outcome::{Answer, LeaseRecord, Outcome, Rejected, Unfinished};
+use super::regions::Borrower;
 use crate::fault::{self, Fault};
 use crate::time::Timestamp;
 
@@ -78,6 +79,9 @@ impl Ledger {
             None if newest.is_some_and(|newest| incarnation <= newest) => {
                 return Outcome::Rejected(Rejected::OldIncarnation { newest: newest.unwrap_or_default() });
             }
+            None if self.borrower().is_some_and(Borrower::has_closed) => {
+                return Outcome::Rejected(Rejected::UnknownSession);
+            }
             None if !self.has_room_for_session() => {
                 return Outcome::Rejected(Rejected::full("sessions", MOST_SESSIONS));
             }
@@ -90,7 +94,7 @@ impl Ledger {
     }
 
     /// Those of forgotten nodes make room, the oldest first.
-    fn has_room_for_session(&mut self) -> bool {
+    pub(super) fn has_room_for_session(&mut self) -> bool {
         if self.sessions.len() >= MOST_SESSIONS {
             let oldest = self.sessions.iter().find(|(_, one)| one.standing == Standing::Forgotten);
             if let Some(oldest) = oldest.map(|(id, _)| *id) {
@@ -101,12 +105,16 @@ impl Ledger {
     }
 
     fn begin_session(&mut self, node: NodeId, incarnation: u64) -> SessionId {
-        self.next_session += 1;
-        let session = SessionId(self.next_session);
         self.incarnations.insert(node, incarnation);
         for earlier in self.sessions.values_mut().filter(|earlier| earlier.node == node) {
             earlier.standing = Standing::Superseded;
         }
+        self.add_session(node, incarnation)
+    }
+
+    pub(super) fn add_session(&mut self, node: NodeId, incarnation: u64) -> SessionId {
+        self.next_session += 1;
+        let session = SessionId(self.next_session);
         let fresh = Session {
             node,
             incarnation,
@@ -151,8 +159,8 @@ impl Ledger {
         self.held.get(&session).into_iter().flatten().copied()
     }
 
-    /// Whether it may be waited for.
-    pub(super) fn speaks(&self, session: SessionId) -> bool {
+    /// Whether a session was heard of lately, so that it may be waited for.
+    pub fn speaks(&self, session: SessionId) -> bool {
         self.sessions.get(&session).is_some_and(|session| session.standing == Standing::Speaks)
     }
 

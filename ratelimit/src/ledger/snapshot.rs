@@ -7,9 +7,11 @@ use serde::{Deserialize, Serialize};
 
 use super::check::Violation;
 use super::command::NodeId;
+use super::regions::Regions;
 use super::slab::Slab;
 use super::{Ledger, Timestamp};
 use crate::unit::Amount;
+use crate::wire::bytes;
 use crate::wire::snapshot::{Chunk, Reader, SnapshotError, Writer};
 
 /// The ledger's sections have lower numbers, and will: the rest is for what else is in the same snapshot.
@@ -27,6 +29,9 @@ const EMPTY_LEASES: u8 = 8;
 const FORFEITED: u8 = 9;
 const OVERRUNS: u8 = 10;
 const ADJUSTMENTS: u8 = 11;
+/// Since data format 3. It is one value, in pieces.
+const REGIONS: u8 = 12;
+const PIECE_BYTES: usize = 64 << 10;
 
 /// What is not a list.
 #[derive(Serialize, Deserialize)]
@@ -49,22 +54,31 @@ pub enum RestoreError {
 pub struct Restoring {
     ledger: Ledger,
     seed: u64,
+    regions: Vec<u8>,
 }
 
 impl Restoring {
     /// Nothing was read yet. The seed is as for [`Ledger::new`].
     pub fn new(seed: u64) -> Self {
-        Self { ledger: Ledger::new(seed), seed }
+        Self { ledger: Ledger::new(seed), seed, regions: Vec::new() }
     }
 
     /// Reads a chunk of one of the ledger's sections.
     pub fn take(&mut self, chunk: &Chunk) -> Result<(), SnapshotError> {
+        if chunk.section == REGIONS {
+            self.regions.extend(chunk.items::<Vec<u8>>()?.concat());
+            return Ok(());
+        }
         self.ledger.take(chunk)
     }
 
     /// The ledger, once the snapshot's end was read.
     pub fn finish(self) -> Result<Ledger, Violation> {
-        let Self { mut ledger, seed } = self;
+        let Self { mut ledger, seed, regions } = self;
+        if !regions.is_empty() {
+            ledger.regions = bytes::read(&regions).map_err(|why| Violation(format!("regions: {why}")))?;
+            ledger.derive_ceded();
+        }
         let named = ledger.budgets.iter().filter(|(_, entry)| !entry.deleted);
         ledger.names = named.map(|(id, entry)| (entry.budget.name.clone(), *id)).collect();
         ledger.derive(seed).and_then(|()| ledger.check())?;
@@ -89,6 +103,8 @@ impl Ledger {
             incarnations,
             rows,
             adjustments,
+            regions,
+            places: _,
             held: _,
             due: _,
             index: _,
@@ -104,6 +120,11 @@ impl Ledger {
         all(out, FORFEITED, forfeited.iter())?;
         all(out, OVERRUNS, overruns.iter())?;
         all(out, ADJUSTMENTS, adjustments.iter())?;
+        if *regions != Regions::default() {
+            let mut whole = Vec::new();
+            bytes::append(regions, &mut whole);
+            all(out, REGIONS, whole.chunks(PIECE_BYTES))?;
+        }
         rows.write(out)
     }
 

@@ -27,7 +27,7 @@ pub struct BucketView {
     pub spent: Amount,
     /// The part of it that sessions which were never heard of again may have spent.
     pub forfeited: Amount,
-    /// Out on leases.
+    /// Out on nodes' leases, or with a region that is silent.
     pub outstanding: Amount,
     /// Left to be granted; below zero in debt.
     pub free: i128,
@@ -120,7 +120,7 @@ impl Ledger {
 
     fn view_at(&self, slot: u32, at: Timestamp) -> BucketView {
         let mut bucket = self.buckets[slot].clone();
-        bucket.mint(&self.budgets[&bucket.budget].budget, at);
+        bucket.mint(&self.budgets[&bucket.budget], at);
         self.seen(slot, &bucket, at)
     }
 
@@ -130,14 +130,15 @@ impl Ledger {
 
     fn seen(&self, slot: u32, bucket: &Bucket, now: Timestamp) -> BucketView {
         let rule = &self.budgets[&bucket.budget].budget;
+        let in_groups = self.left_in_groups(slot);
         BucketView {
-            name: BucketName { budget: bucket.budget, key: bucket.key.clone() },
+            name: bucket.name(),
             window: bucket.window,
             allowed: bucket.allowed(rule),
             spent: bucket.spent,
             forfeited: self.forfeited.get(&slot).copied().unwrap_or_default(),
-            outstanding: bucket.outstanding,
-            free: bucket.free(rule),
+            outstanding: Amount::try_from(i128::from(bucket.outstanding) - in_groups).unwrap_or(0),
+            free: bucket.free(rule) + in_groups,
             adjusted: bucket.adjusted,
             missing: bucket.missing(rule),
             whole: bucket.whole(rule, now),

@@ -25,6 +25,7 @@ impl Bench {
             | Command::CloseSession { .. }
             | Command::ForgetNode { .. }
             | Command::Adjust(_)
+            | Command::Region(_)
             | Command::Tick => panic!("{command:?}"),
         };
         commands.iter().map(letter).collect()

@@ -134,6 +134,11 @@ impl Allotment {
         parts.granted.saturating_sub(parts.withdrawn)
     }
 
+    /// The same, but nothing once the lease's window is over.
+    pub fn leased_at(&self, now: NodeTime) -> Amount {
+        if self.current.load().balance.is_open_at(now) { self.leased() } else { 0 }
+    }
+
     /// What requests wait for, which others find gone in a moment.
     pub fn wanted(&self) -> Amount {
         self.wanted.load(Ordering::Relaxed)
@@ -201,6 +206,7 @@ impl Allotment {
             Some(Denied::Held) => Why::Held { budget },
             Some(Denied::Exhausted { until }) => Why::Exhausted { budget, until_ms: until.since(now) },
             Some(Denied::TooLarge { limit }) => Why::TooLarge { limit },
+            Some(Denied::Unreachable) => Why::Unreachable,
             Some(Denied::NotKept) => Why::NotKept { budget },
         }
     }

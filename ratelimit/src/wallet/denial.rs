@@ -16,6 +16,7 @@ const MOST: usize = 8;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Denied {
     Held,
+    Unreachable,
     Exhausted { until: NodeTime },
     NotKept,
     TooLarge { limit: Amount },
@@ -48,7 +49,7 @@ impl Denied {
     const fn rank(self) -> u8 {
         match self {
             Self::Held => 0,
-            Self::Exhausted { .. } => 1,
+            Self::Unreachable | Self::Exhausted { .. } => 1,
             Self::NotKept => 2,
             Self::TooLarge { .. } => 3,
         }
@@ -71,7 +72,7 @@ impl Denials {
             Denied::Held => above.is_some_and(|above| above.what == Denied::Held),
             // A larger one may be more than there ever is.
             Denied::Exhausted { .. } => sought.amount <= limit || above.is_some() || too_large.is_some(),
-            Denied::NotKept | Denied::TooLarge { .. } => true,
+            Denied::Unreachable | Denied::NotKept | Denied::TooLarge { .. } => true,
         };
         is_sure.then_some(below.what)
     }

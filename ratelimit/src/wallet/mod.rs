@@ -132,6 +132,15 @@ impl Default for Settings {
     }
 }
 
+/// When a wallet that has nothing to say keeps its session valid.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Heartbeats {
+    /// So that it can pay at any moment.
+    Always,
+    /// For one that stands by while requests are paid from another.
+    WithLeases,
+}
+
 /// No more allotments fit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Full {
@@ -210,6 +219,21 @@ impl Wallet {
     /// Time has passed: deadlines, windows, idle leases.
     pub fn tick(&self, now: NodeTime) -> Vec<Woken> {
         lock(&self.reporter).tick(now)
+    }
+
+    /// See [`Heartbeats`].
+    pub fn beat(&self, heartbeats: Heartbeats) {
+        lock(&self.reporter).heartbeats = heartbeats;
+    }
+
+    /// Whether the ledger has answered so lately that leases may be spent.
+    pub fn is_valid(&self, now: NodeTime) -> bool {
+        now < self.notes.valid_until()
+    }
+
+    /// Whether a hold is open, or a row is still to be told.
+    pub fn is_in_use(&self) -> bool {
+        self.notes.expects_rows()
     }
 
     /// Gives out no more holds, and everything back as holds end.

@@ -1,12 +1,15 @@
 //! Budgets as written to budgets of the core.
 
 use serde_json::Value;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tollgate_ratelimit::budget::{Budget, Enforcement, OnExhausted};
 use tollgate_ratelimit::cover::{Dimension, Matcher};
 use tollgate_ratelimit::invalid::Invalid;
+use tollgate_ratelimit::ledger::limits::MOST_NAME_BYTES;
+use tollgate_ratelimit::ledger::regions::Reserved;
 use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::unit::{Amount, Unit};
 use tollgate_ratelimit::window::start::{BEHIND_ZONE, Start};
@@ -17,7 +20,7 @@ use crate::compile::index::{Entry, Index};
 use crate::load::Loaded;
 use crate::problem::{Problem, shown};
 use crate::resources::{
-    BudgetMatch, BudgetSpec, BudgetWindow, DayText, OnExhaustedText, PeriodText, Untyped,
+    AmountText, BudgetMatch, BudgetSpec, BudgetWindow, DayText, OnExhaustedText, PeriodText, Untyped,
 };
 use crate::schema::brief;
 use crate::snapshot::{
@@ -89,6 +92,7 @@ pub(super) fn kept(loaded: &Loaded, budget: Budget, expression: Option<Cost>) ->
         rules: None,
         lacking: Lacking::Together,
         holding: Holding::Most,
+        reserved: Reserved::new(),
     }
 }
 
@@ -122,7 +126,7 @@ fn read(
     problems: &mut Vec<Problem>,
 ) -> Result<KeptBudget, Wrong> {
     let Entry { loaded, spec } = entry;
-    let BudgetSpec { covers, per, unit, limit, window, enforcement, on_exhausted } = spec;
+    let BudgetSpec { covers, per, unit, limit, window, reserved, enforcement, on_exhausted } = spec;
     let (unit, expression) = read_unit(unit)?;
     let limit = read_amount("limit", limit, &unit)?;
     let covers = covers::cover(context, loaded, covers, problems);
@@ -140,7 +144,27 @@ fn read(
         },
         unit,
     };
-    Ok(kept(loaded, budget, expression))
+    Ok(KeptBudget { reserved: read_reserved(reserved, &budget)?, ..kept(loaded, budget, expression) })
+}
+
+fn read_reserved(written: &BTreeMap<String, AmountText>, budget: &Budget) -> Result<Reserved, Wrong> {
+    let (mut reserved, mut left) = (Reserved::new(), budget.limit);
+    for (region, text) in written {
+        let wrong =
+            |expected: &str| Wrong { field: "reserved", value: shown(region), expected: expected.to_owned() };
+        if matches!(budget.window, Window::Rolling(_)) {
+            return Err(wrong("no reserves of a rolling window: use every: second or minute"));
+        }
+        if !(1..=MOST_NAME_BYTES).contains(&region.len()) {
+            return Err(wrong("a region's name, as its nodes have it in --region"));
+        }
+        let amount = read_amount("reserved", text, &budget.unit)?;
+        left = left
+            .checked_sub(amount)
+            .ok_or_else(|| wrong("reserves that together are no more than the limit"))?;
+        reserved.insert(region.clone(), amount);
+    }
+    Ok(reserved)
 }
 
 fn read_unit(Untyped(unit): &Untyped) -> Result<(Unit, Option<Cost>), Wrong> {

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use tollgate_ratelimit::budget::{Budget, Enforcement, OnExhausted};
 use tollgate_ratelimit::cover::{Cover, Dimension, Matcher};
+use tollgate_ratelimit::ledger::regions::Reserved;
 use tollgate_ratelimit::window::{Fixed, Period, Window};
 
 use super::budgets::{Context, add};
@@ -225,6 +226,7 @@ fn kept(site: &Site<'_>, bucket: Bucket<'_>) -> KeptBudget {
     matchers.push(Matcher { dimension: Dimension::Backend, patterns: vec![backend.to_string()] });
     conditions.extend(model.map(|model| Condition::UpstreamModel(model.to_owned())));
     KeptBudget {
+        reserved: Reserved::new(),
         resource: format!("{} {}", loaded.kind, loaded.name),
         budget: Budget {
             name: format!("QuotaPolicy/{}/{}/{name}", loaded.name, backend.name),

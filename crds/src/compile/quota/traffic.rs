@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 use tollgate_ratelimit::budget::{Budget, Enforcement, OnExhausted};
 use tollgate_ratelimit::cover::{Cover, Dimension};
+use tollgate_ratelimit::ledger::regions::Reserved;
 use tollgate_ratelimit::unit::{Amount, Unit};
 use tollgate_ratelimit::window::{Fixed, Period, Window};
 
@@ -271,6 +272,7 @@ fn kept(
         per.insert(0, Dimension::Route);
     }
     Ok(KeptBudget {
+        reserved: Reserved::new(),
         resource: format!("{} {}", loaded.kind, loaded.name),
         budget: Budget {
             name: format!("BackendTrafficPolicy/{}/{at}/{label}", loaded.name),

@@ -6,6 +6,7 @@ use std::collections::HashMap;
 use tollgate_ratelimit::budget::{Budget, Key};
 use tollgate_ratelimit::cover::{self, Dimension, Facts};
 use tollgate_ratelimit::key::KeyTooLong;
+use tollgate_ratelimit::ledger::regions::Reserved;
 use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::window::{self, Fixed, Window};
 
@@ -35,6 +36,8 @@ pub struct KeptBudget {
     pub(crate) lacking: Lacking,
     /// What a request holds of it while it runs.
     pub holding: Holding,
+    /// What of each bucket is for one region alone.
+    pub reserved: Reserved,
 }
 
 /// What a request holds of a budget while it runs, and what that becomes.

@@ -74,6 +74,7 @@ fn kept(name: &str, of: &[(Dimension, &[&str])], per: &[Dimension]) -> KeptBudge
         rules: None,
         lacking: Lacking::Together,
         holding: Holding::Most,
+        reserved: Reserved::new(),
     }
 }
 

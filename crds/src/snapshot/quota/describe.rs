@@ -130,6 +130,9 @@ impl Display for KeptBudget {
             OnExhausted::Refuse => {}
             OnExhausted::NextPriority => f.write_str(", then the next priority")?,
         }
+        for (region, reserved) in &self.reserved {
+            write!(f, ", {} for {region}", amount(*reserved))?;
+        }
         if let Some(group) = self.alternatives {
             write!(f, ", one of group {group}")?;
         }

@@ -148,6 +148,10 @@ pub(super) fn draw(dice: &mut Dice, nodes: usize, kind: Kind) -> Fault {
         Kind::Torn => Fault::Torn(whom, dice.pick(&[Part::Log, Part::Journal, Part::Snapshot])),
         Kind::Members => Fault::Leave(whom),
         Kind::Upgrade => Fault::Upgrade,
+        // Three regions with a quota of their own: one is cut off.
+        Kind::Partition if nodes >= 9 && dice.chance(1, 2) => {
+            Fault::Partition(Cut::Halves((dice.index(3)..nodes).step_by(3).collect()))
+        }
         Kind::Partition => Fault::Partition(match dice.below(6) {
             0 => Cut::Halves(half(dice, nodes)),
             1 => Cut::Alone(Whom::Leader),

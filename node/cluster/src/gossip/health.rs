@@ -63,7 +63,11 @@ mod tests {
     fn view(said: &[(NodeId, u64)]) -> View {
         let peer = |until_ms| Peer {
             about: About::default(),
-            news: News { duty: Duty::Serving, unhealthy: [("b".to_owned(), until_ms)].into() },
+            news: News {
+                duty: Duty::Serving,
+                unhealthy: [("b".to_owned(), until_ms)].into(),
+                ..News::default()
+            },
             applied: 0,
             generation: 1,
             gossip: ([127, 0, 0, 1], 1).into(),

@@ -15,14 +15,15 @@
 //!   health) is therefore shown to every live node at once.
 //! - A node is seen after its third heartbeat, and the view changes at a round's end: about three rounds.
 //! - It takes a node for dead after some multiple of the mean of its last intervals, which shrinks where many nodes pass heartbeats on;
-//!   [`run`] chooses window and multiple so that it takes 1 to 2 seconds in any case.
+//!   [`run`] chooses window and multiple so that it takes 1 to 2 seconds. Among many it takes longer: see [`crowd`].
 //! - Two starts of a node live side by side until the older one is taken for dead; [`view`] tells the newer one. The generation is the
 //!   wall clock at the start: if that ran backwards, the old start hides the new one for these seconds.
 //! - A dead node is remembered for 15 minutes; its default of a day overflows the digest where nodes come and go.
 //! - It ends for good when its socket fails; [`run`] starts it again.
-//! - It resolves the names of seeds anew each minute.
+//! - It resolves the names of seeds anew each minute; [`Gossip::greet`] is for who can't wait.
 
 mod codec;
+mod crowd;
 pub mod health;
 mod limit;
 pub mod open;
@@ -31,6 +32,7 @@ pub mod seal;
 pub(crate) mod socket;
 pub mod view;
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
 use std::net::SocketAddr;
@@ -124,9 +126,16 @@ async fn start_over(
     let (peers_tx, peers) = watch::channel(View::new());
     let (verdicts_tx, verdicts) = watch::channel(Verdicts::new());
     let (stop, stopped) = watch::channel(());
-    let outlets = Outlets { news, applied: Arc::new(AtomicU64::new(0)) };
+    let outlets = Outlets { news, applied: Arc::new(AtomicU64::new(0)), greetings: watch::Sender::default() };
+    let throttle = Arc::default();
     let tally = Arc::new(Tally::default());
-    let sealed = Sealed { outside, keys: keys.subscribe(), node: config.node, tally: Arc::clone(&tally) };
+    let sealed = Sealed {
+        outside,
+        keys: keys.subscribe(),
+        node: config.node,
+        tally: Arc::clone(&tally),
+        throttle: Arc::clone(&throttle),
+    };
     let runner = Runner {
         transport: carrier(sealed),
         config,
@@ -137,6 +146,8 @@ async fn start_over(
         verdicts: verdicts_tx,
         heard: health::Heard::default(),
         stopped,
+        throttle,
+        greetings: outlets.greetings.subscribe(),
     };
     let task = tokio::spawn(runner.run());
     Ok(Gossip { address, outlets, tally, keys, peers, verdicts, stop, task })
@@ -177,6 +188,23 @@ impl Gossip {
     /// Tells the others at once whether this node takes requests.
     pub fn say_duty(&self, duty: Duty) {
         self.outlets.news.send_if_modified(|news| std::mem::replace(&mut news.duty, duty) != duty);
+    }
+
+    /// Tells the others at once which groups this node takes part in, and in which term it leads each, or 0.
+    pub fn say_groups(&self, groups: &BTreeMap<u32, u64>) {
+        self.outlets
+            .news
+            .send_if_modified(|news| std::mem::replace(&mut news.groups, groups.clone()) != *groups);
+    }
+
+    /// Gossips with whoever is at these addresses, once.
+    pub fn greet(&self, addresses: Vec<SocketAddr>) {
+        self.outlets.greetings.send_replace(addresses);
+    }
+
+    /// Bytes that were sent since the start.
+    pub fn sent_bytes(&self) -> u64 {
+        self.tally.sent_bytes.load(Ordering::Relaxed)
     }
 
     /// The last entry that this node applied. Cheap: it is said once a round.

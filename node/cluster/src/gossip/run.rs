@@ -7,13 +7,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use chitchat::transport::Transport;
-use chitchat::{
-    ChitchatConfig, ChitchatHandle, ChitchatId, FailureDetectorConfig, NodeState, ProtocolVersion,
-};
+use chitchat::{ChitchatConfig, ChitchatHandle, ChitchatId, FailureDetectorConfig, ProtocolVersion};
 use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
 use super::Config;
+use super::crowd::{Pulses, Throttle};
 use super::health::{Heard, Verdicts};
 use super::socket::unix_ms;
 use super::view::{News, View, say, view};
@@ -44,6 +43,7 @@ pub(crate) const PEERS: &str = "tollgate.gossip.peers";
 pub(super) struct Outlets {
     pub(super) news: watch::Sender<News>,
     pub(super) applied: Arc<AtomicU64>,
+    pub(super) greetings: watch::Sender<Vec<SocketAddr>>,
 }
 
 /// The task's side.
@@ -58,6 +58,8 @@ pub(super) struct Runner {
     pub(super) verdicts: watch::Sender<Verdicts>,
     pub(super) heard: Heard,
     pub(super) stopped: watch::Receiver<()>,
+    pub(super) throttle: Arc<Throttle>,
+    pub(super) greetings: watch::Receiver<Vec<SocketAddr>>,
 }
 
 impl Runner {
@@ -108,7 +110,7 @@ impl Runner {
         let mut live = chitchat.with_chitchat(|chitchat| chitchat.live_nodes_watcher()).await;
         let mut round = interval(self.config.interval);
         round.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut urgent = URGENT_MOST;
+        let (mut urgent, mut pulses) = (URGENT_MOST, Pulses::default());
         let ended = chitchat.termination_watcher();
         tokio::pin!(ended);
         loop {
@@ -120,8 +122,13 @@ impl Runner {
                 }
                 changed = live.changed() => {
                     changed?;
-                    let now_live = live.borrow_and_update().clone();
-                    self.publish(&now_live);
+                    if self.throttle.stretch() == 1 {
+                        let now = view(&*live.borrow_and_update());
+                        self.publish(now);
+                    }
+                }
+                Ok(()) = self.greetings.changed() => {
+                    self.greetings.borrow().iter().for_each(|address| self.begin(&chitchat, *address));
                 }
                 Ok(()) = self.news.changed(), if urgent > 0 => {
                     urgent -= 1;
@@ -131,14 +138,18 @@ impl Runner {
                 _ = round.tick() => {
                     urgent = URGENT_MOST;
                     self.pass_on(&chitchat).await;
-                    self.judge();
+                    let stretch = self.throttle.stretch();
+                    match chitchat.with_chitchat(|chitchat| pulses.round(chitchat, stretch)).await {
+                        Some(now) => self.publish(now),
+                        None => self.judge(),
+                    }
                 }
             }
         }
     }
 
-    fn publish(&mut self, live: &BTreeMap<ChitchatId, NodeState>) {
-        let now = view(live);
+    fn publish(&mut self, now: View) {
+        self.throttle.follow(now.len());
         #[expect(clippy::cast_precision_loss, reason = "a count of nodes")]
         metrics::gauge!(PEERS).set(now.len() as f64);
         self.peers.send_if_modified(|known| {
@@ -187,12 +198,20 @@ impl Runner {
         say(&self.config.about, &news, self.applied.load(Ordering::Relaxed))
     }
 
-    /// Gossips with the live nodes now instead of at the next round.
+    /// Gossips with live nodes now instead of at the next round, those of its region first. They wait for a group's leader.
     fn show(&self, chitchat: &ChitchatHandle) {
-        let others: Vec<_> = self.peers.borrow().values().map(|peer| peer.gossip).collect();
-        for address in others.into_iter().filter(|address| *address != self.address).take(SHOWN_MOST) {
-            // It fails only where chitchat ended, which is seen above.
-            let _shown = chitchat.gossip(address);
+        let (peers, region) = (self.peers.borrow(), &self.config.about.member.region);
+        let mut others: Vec<_> = peers.values().filter(|peer| peer.gossip != self.address).collect();
+        others.sort_by_cached_key(|peer| (peer.about.member.region != *region, rand::random::<u32>()));
+        let leads = self.news.borrow().groups.values().any(|term| *term > 0);
+        let most = if leads { 2 * SHOWN_MOST } else { SHOWN_MOST / self.throttle.stretch() as usize };
+        others.iter().take(most).for_each(|peer| self.begin(chitchat, peer.gossip));
+    }
+
+    fn begin(&self, chitchat: &ChitchatHandle, address: SocketAddr) {
+        if address != self.address {
+            self.throttle.hurry();
+            let _its_end_is_seen_above = chitchat.gossip(address);
         }
     }
 }

@@ -8,12 +8,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use chitchat::ChitchatEnvelope;
 use chitchat::transport::{RecvOutcome, SendOutcome, Socket, Transport};
+use chitchat::{ChitchatEnvelope, ChitchatMessage};
 use tokio::net::UdpSocket;
 use tokio::sync::watch;
 
 use super::codec::Codec;
+use super::crowd::Throttle;
 use super::open::{Dropped, Opener};
 use super::seal::{Keyring, Sealer, Session};
 
@@ -42,13 +43,15 @@ pub(super) struct Sealed {
     pub(super) keys: watch::Receiver<Keyring>,
     pub(super) node: u64,
     pub(super) tally: Arc<Tally>,
+    pub(super) throttle: Arc<Throttle>,
 }
 
-/// What was dropped since the node started, by reason, and what the socket would not send.
+/// What was dropped since the node started, by reason, and what the socket sent and would not send.
 #[derive(Debug, Default)]
 pub(super) struct Tally {
     dropped: [AtomicU64; Dropped::ALL.len()],
     unsent: AtomicU64,
+    pub(super) sent_bytes: AtomicU64,
 }
 
 impl Tally {
@@ -88,6 +91,7 @@ impl Transport for Sealed {
             keys,
             node: self.node,
             tally: Arc::clone(&self.tally),
+            throttle: Arc::clone(&self.throttle),
             buffer: vec![0; DATAGRAM_MOST].into(),
             in_codec: None,
             errors: 0,
@@ -107,6 +111,7 @@ struct SealedSocket {
     keys: watch::Receiver<Keyring>,
     node: u64,
     tally: Arc<Tally>,
+    throttle: Arc<Throttle>,
     buffer: Box<[u8]>,
     /// Who sent the message that the codec holds.
     in_codec: Option<(SocketAddr, usize)>,
@@ -120,11 +125,15 @@ impl Socket for SealedSocket {
     }
 
     async fn send(&mut self, to: SocketAddr, envelope: ChitchatEnvelope) -> anyhow::Result<SendOutcome> {
+        if matches!(envelope.message, ChitchatMessage::Syn { .. }) && !self.throttle.admits() {
+            return Ok(SendOutcome { num_bytes_sent: 0 });
+        }
         self.follow_keys();
         let message = self.codec.encode(envelope).await?;
         let datagram = self.sealer.seal(message, unix_ms());
         let sent = self.outside.send_to(&datagram, to).await;
         let num_bytes_sent = sent.inspect_err(|_error| self.tally.count_unsent())?;
+        self.tally.sent_bytes.fetch_add(num_bytes_sent as u64, Ordering::Relaxed);
         metrics::counter!(SENT).increment(1);
         Ok(SendOutcome { num_bytes_sent })
     }

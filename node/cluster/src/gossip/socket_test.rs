@@ -23,7 +23,8 @@ async fn node(number: u64, seeds: &[SocketAddr], said: Vec<(String, String)>) ->
     let key = Key::derive(&[5; 32], "cluster-a").unwrap();
     let (keys, kept) = watch::channel(Keyring::of(key));
     drop(keys);
-    let transport = Sealed { outside, keys: kept, node: number, tally: Arc::clone(&tally) };
+    let transport =
+        Sealed { outside, keys: kept, node: number, tally: Arc::clone(&tally), throttle: Arc::default() };
     let config = ChitchatConfig {
         chitchat_id: ChitchatId::new(number.to_string(), 1, address),
         cluster_id: "cluster-a".into(),

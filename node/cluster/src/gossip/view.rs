@@ -18,7 +18,7 @@ pub type View = BTreeMap<NodeId, Peer>;
 pub const SAID_MOST: usize = 1_024;
 /// What of it is for backends.
 const HEALTH_MOST: usize = 448;
-/// What of it is for duty and applied index.
+/// What of it is for duty, applied index and group.
 const STATE_MOST: usize = 64;
 /// The rest is for what does not change.
 const ABOUT_MOST: usize = SAID_MOST - HEALTH_MOST - STATE_MOST;
@@ -35,6 +35,8 @@ const STAYS: &str = "stays";
 const DUTY: &str = "duty";
 const APPLIED: &str = "applied";
 const HEALTH: &str = "health/";
+const GROUP: &str = "group/";
+const NO_GROUP: &str = "no-group";
 
 /// What does not change while a node runs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -47,6 +49,8 @@ pub struct About {
     pub version: String,
     /// It serves, and is never to vote.
     pub stays_learner: bool,
+    /// Its region is to have no group.
+    pub wants_no_group: bool,
 }
 
 /// Whether a node takes new requests.
@@ -68,6 +72,8 @@ pub struct News {
     pub duty: Duty,
     /// Backends that its breakers opened for, and until when, in milliseconds since 1970.
     pub unhealthy: BTreeMap<String, u64>,
+    /// The groups that it takes part in, each with the term in which it leads, or 0.
+    pub groups: BTreeMap<u32, u64>,
 }
 
 /// A live node, in its own words.
@@ -130,6 +136,8 @@ pub(super) fn say(about: &About, news: &News, applied: u64) -> BTreeMap<String, 
         about.entries().into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
     said.insert(DUTY.to_owned(), news.duty.name().to_owned());
     said.insert(APPLIED.to_owned(), applied.to_string());
+    said.extend(about.wants_no_group.then(|| (NO_GROUP.to_owned(), String::new())));
+    said.extend(news.groups.iter().map(|(group, term)| (format!("{GROUP}{group}"), term.to_string())));
     said.extend(say_health(&news.unhealthy));
     said
 }
@@ -152,7 +160,7 @@ fn say_health(unhealthy: &BTreeMap<String, u64>) -> Vec<(String, String)> {
 
 /// The live nodes as they describe themselves. Of a node that started again only the last start counts, and one that does not say
 /// where it is does not count at all.
-pub(super) fn view(live: &BTreeMap<ChitchatId, NodeState>) -> View {
+pub(super) fn view<'a>(live: impl IntoIterator<Item = (&'a ChitchatId, &'a NodeState)>) -> View {
     let mut view = View::new();
     for (id, state) in live {
         if let Some((node, peer)) = peer(id, state) {
@@ -167,17 +175,26 @@ fn peer(id: &ChitchatId, state: &NodeState) -> Option<(NodeId, Peer)> {
     let text = |key| state.get(key).map(str::to_owned);
     let member = Member { name: text(NAME)?, address: text(RPC)?, region: text(REGION)?, zone: text(ZONE)? };
     let stays_learner = state.get(LEARNER)? == STAYS;
-    let about = About { member, admin: text(ADMIN)?, version: text(VERSION)?, stays_learner };
-    let unhealthy = state
-        .iter_prefix(HEALTH)
-        .filter_map(|(key, until)| Some((key.strip_prefix(HEALTH)?.to_owned(), until.value.parse().ok()?)))
-        .collect();
-    let news = News { duty: Duty::from_name(state.get(DUTY)?)?, unhealthy };
+    let about = About {
+        member,
+        admin: text(ADMIN)?,
+        version: text(VERSION)?,
+        stays_learner,
+        wants_no_group: state.get(NO_GROUP).is_some(),
+    };
+    let unhealthy = numbers(state, HEALTH);
+    let news = News { duty: Duty::from_name(state.get(DUTY)?)?, unhealthy, groups: numbers(state, GROUP) };
     let applied = state.get(APPLIED)?.parse().ok()?;
     Some((
         node,
         Peer { about, news, applied, generation: id.generation_id, gossip: id.gossip_advertise_addr },
     ))
+}
+
+fn numbers<K: Ord + std::str::FromStr>(state: &NodeState, prefix: &str) -> BTreeMap<K, u64> {
+    let all = state.iter_prefix(prefix);
+    all.filter_map(|(key, said)| Some((key.strip_prefix(prefix)?.parse().ok()?, said.value.parse().ok()?)))
+        .collect()
 }
 
 impl Peer {

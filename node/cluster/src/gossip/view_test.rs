@@ -4,7 +4,13 @@ use super::*;
 
 fn about() -> About {
     let member = Member { name: "n1".into(), address: "n1:1".into(), region: "eu".into(), zone: "a".into() };
-    About { member, admin: String::new(), version: "0.1.0".into(), stays_learner: false }
+    About {
+        member,
+        admin: String::new(),
+        version: "0.1.0".into(),
+        stays_learner: false,
+        wants_no_group: false,
+    }
 }
 
 fn state(said: &BTreeMap<String, String>) -> NodeState {
@@ -22,8 +28,8 @@ fn id(node: &str, generation: u64) -> ChitchatId {
 #[test]
 fn what_is_said_is_understood() {
     let unhealthy = [("eu/openai".to_owned(), 5), ("eu/azure/2".to_owned(), 6)].into();
-    let news = News { duty: Duty::Draining, unhealthy };
-    let live = [(id("3", 7), state(&say(&about(), &news, 42)))].into();
+    let news = News { duty: Duty::Draining, unhealthy, groups: [(4, 2)].into() };
+    let live: BTreeMap<_, _> = [(id("3", 7), state(&say(&about(), &news, 42)))].into();
     let gossip = ([127, 0, 0, 1], 9).into();
     let peer = Peer { about: about(), news, applied: 42, generation: 7, gossip };
     assert_eq!(view(&live), [(3, peer)].into());
@@ -53,7 +59,7 @@ fn who_does_not_say_enough_does_not_count() {
         ("3",          with("applied", "many"),  false),
     ];
     for (number, (node, said, counts)) in cases.into_iter().enumerate() {
-        assert_eq!(view(&[(id(node, 1), state(&said))].into()).len(), usize::from(counts), "case {number}");
+        assert_eq!(view([(&id(node, 1), &state(&said))]).len(), usize::from(counts), "case {number}");
     }
 }
 
@@ -61,7 +67,10 @@ fn who_does_not_say_enough_does_not_count() {
 fn the_last_start_of_a_node_is_the_node() {
     let said = |applied| state(&say(&about(), &News::default(), applied));
     let applied = |live: &[(ChitchatId, NodeState)]| -> Vec<_> {
-        view(&live.iter().cloned().collect()).into_iter().map(|(node, peer)| (node, peer.applied)).collect()
+        view(&live.iter().cloned().collect::<BTreeMap<_, _>>())
+            .into_iter()
+            .map(|(node, peer)| (node, peer.applied))
+            .collect()
     };
     let starts =
         [(id("3", 9), said(9)), (id("3", 10), said(10)), (id("3", 8), said(8)), (id("4", 1), said(1))];
@@ -79,7 +88,8 @@ fn a_node_says_little() {
     assert!(crowded.to_string().contains(&crowded.len.to_string()));
     longest.member.name = "n".repeat(440);
     longest.check().unwrap();
-    let said = say(&longest, &News { duty: Duty::Draining, unhealthy }, u64::MAX);
+    let said =
+        say(&longest, &News { duty: Duty::Draining, unhealthy, groups: [(4_000, 9_000)].into() }, u64::MAX);
     let len: usize = said.iter().map(|(key, value)| key.len() + value.len()).sum();
     assert!(len <= SAID_MOST, "{len} bytes");
     assert!(said.contains_key("health/region/backend-099"), "what lasts longest is said first");

@@ -1,5 +1,6 @@
 //! Proposals and reads from any node: what only the leader can do is asked of it.
 
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -36,6 +37,8 @@ const TURN_TRIPS: u32 = 5;
 pub struct Forward {
     raft: Raft<Types, StateMachine>,
     peers: Peers,
+    /// Who says that it leads, and in which term: most nodes of a region are no members of its group, and hear no heartbeats.
+    rumour: Arc<Mutex<Option<(u64, Leader)>>>,
 }
 
 /// What became of a proposal.
@@ -67,7 +70,29 @@ pub fn serve(handlers: &mut Handlers, raft: &Raft<Types, StateMachine>) {
 impl Forward {
     /// From this node, over these connections.
     pub fn new(raft: Raft<Types, StateMachine>, peers: Peers) -> Self {
-        Self { raft, peers }
+        Self { raft, peers, rumour: Arc::default() }
+    }
+
+    /// Takes what gossip says of the leader.
+    pub(crate) fn hear_of(&self, leader: Option<(u64, Leader)>) {
+        *self.rumour.lock().unwrap_or_else(PoisonError::into_inner) = leader;
+    }
+
+    /// The leader as this node knows it.
+    pub(crate) fn known_leader(&self) -> Option<Leader> {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let own = metrics.current_leader.and_then(|node| {
+            Some(Leader { node, member: metrics.membership_config.membership().get_node(&node)?.clone() })
+        });
+        let rumour = self.rumour.lock().unwrap_or_else(PoisonError::into_inner);
+        let newer = rumour.as_ref().filter(|(term, _)| own.is_none() || *term > metrics.current_term);
+        newer.map(|(_, leader)| leader.clone()).or(own)
+    }
+
+    /// Whether this is a region's group, and the node takes no part in it any more.
+    pub(crate) fn is_over(&self) -> bool {
+        self.peers.group().is_some() && self.raft.metrics().borrow_watched().running_state.is_err()
     }
 
     /// Proposes, and waits until it is applied on the leader. While it is certain that nothing was done, it goes on looking
@@ -100,7 +125,7 @@ impl Forward {
         within: Duration,
     ) -> Result<Written, CallError> {
         let message = pack(&proposal);
-        let mut search = self.search(repeat, within).await;
+        let mut search = self.search(repeat, within);
         loop {
             let answer = match &search.leader {
                 Place::Here => in_time(search.turn(), write(&self.raft, proposal.clone())).await,
@@ -119,7 +144,7 @@ impl Forward {
         if planted(Planted::StaleRead) {
             return Ok(());
         }
-        let mut search = self.search(Repeat::Always, within).await;
+        let mut search = self.search(Repeat::Always, within);
         let position: ReadLogId<Types> = loop {
             let answer = match &search.leader {
                 Place::Here => in_time(search.turn(), read_index(&self.raft)).await,
@@ -150,10 +175,10 @@ impl Forward {
         unpack(&answer).map_err(|why| CallError::Broken { why: why.to_string() })
     }
 
-    async fn search(&self, repeat: Repeat, within: Duration) -> Search {
+    fn search(&self, repeat: Repeat, within: Duration) -> Search {
         let began = Instant::now();
         let turn = TURN + TURN_TRIPS * self.peers.distances().farthest();
-        Search { leader: self.leader().await, repeat, turn, began, deadline: began + within, failures: 0 }
+        Search { leader: self.leader(), repeat, turn, began, deadline: began + within, failures: 0 }
     }
 
     /// Looks for the leader again after a failure that may pass.
@@ -175,7 +200,7 @@ impl Forward {
             | CallError::Unreachable { .. }
             | CallError::TooLarge { .. }
             | CallError::TimedOut { .. }
-            | CallError::Broken { .. } => match self.leader().await {
+            | CallError::Broken { .. } => match self.leader() {
                 Place::Here => Place::Here,
                 Place::There(_) | Place::Unknown if search.failures.is_multiple_of(ELSEWHERE) => {
                     self.somebody(search.failures / ELSEWHERE)
@@ -196,15 +221,11 @@ impl Forward {
         chosen.map_or(Place::Unknown, |(node, member)| self.place(*node, member.clone()))
     }
 
-    /// The leader as this node knows it.
-    async fn leader(&self) -> Place {
+    fn leader(&self) -> Place {
         if self.raft.metrics().borrow_watched().running_state.is_err() {
             return Place::Unknown; // What it knew last may be that it leads itself. Others are asked.
         }
-        let Some(node) = self.raft.current_leader().await else { return Place::Unknown };
-        let metrics = self.raft.metrics();
-        let member = metrics.borrow_watched().membership_config.membership().get_node(&node).cloned();
-        member.map_or(Place::Unknown, |member| self.place(node, member))
+        self.known_leader().map_or(Place::Unknown, |Leader { node, member }| self.place(node, member))
     }
 
     fn place(&self, node: u64, member: Member) -> Place {

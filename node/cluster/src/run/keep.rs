@@ -144,6 +144,7 @@ pub(super) async fn follow_addresses(
             .look(|state| state.nodes().all().map(|(id, node)| (id, node.member.address.clone())).collect());
         known.extend(view.borrow_and_update().iter().map(address));
         known.remove(&here);
+        peers.unheard(known.keys().copied().filter(|node| !view.borrow().contains_key(node)).collect());
         peers.seen_at(known);
         let over = tokio::select! {
             seen = view.changed() => seen.is_err(),

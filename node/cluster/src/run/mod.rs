@@ -7,11 +7,13 @@
 //!                                                          └─ events  what changed in the store, for the rest of the program
 //! ```
 
+mod consensus;
 mod events;
 mod inquiry;
 mod keep;
 mod reception;
 mod recovery;
+mod search;
 mod settings;
 mod start;
 mod twin;
@@ -24,17 +26,18 @@ use openraft::Raft;
 use openraft::async_runtime::WatchReceiver;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
+use tollgate_ratelimit::ledger::command::NodeId;
+use tollgate_ratelimit::ledger::regions::{Group, Phase};
 
 pub use self::events::{Changes, Events};
 pub use self::inquiry::{Heard, Inquiry, Knows};
 pub use self::settings::{Door, NotReachable, Settings};
 pub use self::start::{Metrics, StartError};
 
+pub(crate) use self::consensus::Consensus;
 use self::keep::Controller;
 use self::start::Started;
-use crate::engine::log::Log;
-use crate::engine::writer::WriterThread;
 use crate::gossip::seal::{Key, Keyring};
 use crate::gossip::view::{About, Duty};
 use crate::gossip::{self, Gossip};
@@ -42,12 +45,11 @@ use crate::identity::home::Home;
 use crate::identity::secret::Purpose;
 use crate::identity::token::TokenHash;
 use crate::identity::{ClusterId, NodeName};
-use crate::raft::abstention::Abstention;
-use crate::raft::compaction;
 use crate::raft::forward::Forward;
 use crate::raft::replica::Replica;
 use crate::raft::state_machine::StateMachine;
 use crate::raft::types::{Member, Types};
+use crate::regional::{self, Groups};
 use crate::state::Proposal;
 use crate::state::cluster::{Change, Setting};
 use crate::state::nodes::Arrival;
@@ -58,29 +60,17 @@ use crate::wallet::Batcher;
 const ARRIVAL: Duration = Duration::from_secs(10);
 /// Between two such tries.
 const ARRIVAL_PAUSE: Duration = Duration::from_secs(1);
-/// A planned stop waits this long for another leader.
-const HAND_OVER: Duration = Duration::from_secs(3);
-/// Between two looks whether another one leads.
-const LOOK: Duration = Duration::from_millis(20);
 
 /// A running node.
 pub struct Node {
     home: Arc<Mutex<Home>>,
     member: Member,
-    peers: Peers,
-    raft: Raft<Types, StateMachine>,
-    forward: Forward,
-    replica: Replica,
-    events: Events,
-    batcher: Batcher,
     inquiry: Inquiry,
     gossip: Arc<Gossip>,
-    log: Log,
-    abstention: Abstention,
     server: Mutex<Option<Server>>,
     tasks: Mutex<Vec<JoinHandle<()>>>,
-    /// Ends last: Raft writes until it has stopped.
-    _log_thread: WriterThread,
+    pub(crate) groups: Arc<Groups>,
+    pub(crate) world: Consensus,
 }
 
 impl Node {
@@ -90,28 +80,24 @@ impl Node {
         let listener = listener.map_err(|error| StartError::Failed(error.to_string()))?;
         let started = start::start(&mut settings, listener).await?;
         let gossip = Arc::new(gossip(&settings, &started).await?);
-        let Started {
-            home,
-            member,
-            keys,
-            peers,
-            raft,
-            forward,
-            replica,
-            events,
-            batcher,
-            inquiry,
-            log,
-            log_thread,
-            shelf,
-            abstention,
-            server,
-        } = started;
+        let Started { home, member, keys, world, inquiry, group_handlers, server } = started;
+        let Consensus { peers, raft, forward, replica, events, .. } = &world;
+        let groups = Groups::new(regional::Setup {
+            data: settings.data.clone(),
+            home: Arc::clone(&home),
+            member: member.clone(),
+            peers: peers.clone(),
+            handlers: group_handlers,
+            gossip: Arc::clone(&gossip),
+            world: replica.clone(),
+            to_world: forward.clone(),
+        });
         let controller = Controller { raft: raft.clone(), replica: replica.clone(), view: gossip.peers() };
         let mut tasks = vec![
             tokio::spawn(controller.run()),
-            tokio::spawn(keep::measure(raft.clone(), peers.clone())),
-            tokio::spawn(compaction::keep(raft.clone(), log.clone(), shelf)),
+            tokio::spawn(Groups::keep(Arc::downgrade(&groups))),
+            tokio::spawn(regional::founding::keep(raft.clone(), Arc::clone(&groups.setup))),
+            tokio::spawn(search::keep(Arc::clone(&gossip), replica.clone(), settings.join.clone())),
             tokio::spawn(keep::follow_addresses(
                 gossip.peers(),
                 (replica.clone(), events.changes()),
@@ -130,25 +116,18 @@ impl Node {
         Ok(Self {
             home,
             member,
-            peers,
-            raft,
-            forward,
-            replica,
-            events,
-            batcher,
             inquiry,
             gossip,
-            log,
-            abstention,
             server: Mutex::new(Some(server)),
             tasks: Mutex::new(tasks),
-            _log_thread: log_thread,
+            groups,
+            world,
         })
     }
 
     /// Its id in the cluster.
     pub fn id(&self) -> u64 {
-        self.peers.here()
+        self.world.peers.here()
     }
 
     /// Its id and the cluster's.
@@ -173,32 +152,32 @@ impl Node {
 
     /// Connections to the others.
     pub const fn peers(&self) -> &Peers {
-        &self.peers
+        &self.world.peers
     }
 
     /// Consensus.
     pub const fn raft(&self) -> &Raft<Types, StateMachine> {
-        &self.raft
+        &self.world.raft
     }
 
     /// Proposals and current reads, wherever the leader is.
     pub const fn forward(&self) -> &Forward {
-        &self.forward
+        &self.world.forward
     }
 
     /// The store as this node has it.
     pub const fn replica(&self) -> &Replica {
-        &self.replica
+        &self.world.replica
     }
 
     /// What changes in the store.
     pub const fn events(&self) -> &Events {
-        &self.events
+        &self.world.events
     }
 
     /// What wallets speak to while this node leads.
     pub const fn batcher(&self) -> &Batcher {
-        &self.batcher
+        &self.world.batcher
     }
 
     /// Questions to the others, and theirs.
@@ -213,14 +192,12 @@ impl Node {
 
     /// Consensus, as it says of itself.
     pub fn metrics(&self) -> Metrics {
-        self.raft.metrics().borrow_watched().clone()
+        self.world.metrics()
     }
 
     /// Why this node takes part in nothing any more, if so. Only a new start mends it.
     pub fn failure(&self) -> Option<String> {
-        let of_log = self.log.failure().map(|error| format!("the log fails: {error}"));
-        let ended = || self.raft.metrics().borrow_watched().running_state.clone().err();
-        of_log.or_else(|| ended().map(|why| format!("consensus has ended: {why}")))
+        self.world.failure().or_else(|| self.groups.failure())
     }
 
     /// Why this node can agree on nothing with the others, as far as it sees by itself.
@@ -229,7 +206,7 @@ impl Node {
         if 2 * heard <= voters {
             return Some(format!("no majority: {heard} of {voters} voting nodes are heard of"));
         }
-        let missing = self.abstention.lacks(&self.raft)?;
+        let missing = self.world.abstention.lacks(&self.world.raft)?;
         Some(format!(
             "the log has lost its last {missing} entries; if no other node has them, see `tollgate node recover`"
         ))
@@ -237,13 +214,13 @@ impl Node {
 
     /// The round trip to the farthest voter.
     pub fn round_trip(&self) -> Duration {
-        self.peers.distances().farthest()
+        self.world.peers.distances().farthest()
     }
 
     /// How many of those that vote this node hears of, and how many there are.
     fn voters_heard(&self) -> (usize, usize) {
         let voters: Vec<u64> = {
-            let metrics = self.raft.metrics();
+            let metrics = self.world.raft.metrics();
             let metrics = metrics.borrow_watched();
             metrics.membership_config.membership().voter_ids().collect()
         };
@@ -253,28 +230,36 @@ impl Node {
         (heard, voters.len())
     }
 
+    /// Whether this node votes: in the world, or in a group as far as the world knows.
+    pub fn votes(&self) -> bool {
+        let in_group =
+            |group: &Group| group.phase != Phase::Lost && group.voters.contains(&NodeId(self.id()));
+        self.metrics().membership_config.voter_ids().any(|voter| voter == self.id())
+            || self.replica().look(|state| state.quota().groups().values().any(in_group))
+    }
+
     /// Whether this node leads.
     pub fn leads(&self) -> bool {
-        self.metrics().current_leader == Some(self.id())
+        self.world.leads()
     }
 
     /// The term in which this node leads, if it does.
     pub fn leads_in(&self) -> Option<u64> {
-        self.raft.as_leader().ok().map(|leader| leader.term())
+        self.world.raft.as_leader().ok().map(|leader| leader.term())
     }
 
     /// Ends in peace: another one leads first, if there is one that can.
     pub async fn stop(&self) {
         self.gossip.say_duty(Duty::Draining);
+        self.groups.hand_over().await;
         self.hand_over().await;
         let tasks = std::mem::take(&mut *self.tasks.lock().unwrap_or_else(PoisonError::into_inner));
         tasks.iter().for_each(JoinHandle::abort);
         for task in tasks {
             let _it_was_aborted = task.await;
         }
-        if let Err(error) = self.raft.shutdown().await {
-            tracing::error!("Raft did not stop: {error}");
-        }
+        self.groups.stop().await;
+        self.world.stop().await;
         let server = self.server.lock().unwrap_or_else(PoisonError::into_inner).take();
         if let Some(server) = server {
             server.stop().await;
@@ -283,25 +268,7 @@ impl Node {
 
     /// Hands leadership to the voter that has most of the log.
     pub async fn hand_over(&self) {
-        let metrics = self.metrics();
-        if metrics.current_leader != Some(self.id()) {
-            return;
-        }
-        let Some(followers) = metrics.replication.as_ref() else { return };
-        let voters: Vec<u64> = metrics.membership_config.membership().voter_ids().collect();
-        let others = followers.iter().filter(|(node, _)| **node != self.id() && voters.contains(node));
-        let Some((successor, _)) = others.max_by_key(|(_, matched)| matched.as_ref().map(|at| at.index))
-        else {
-            return;
-        };
-        if let Err(error) = self.raft.trigger().transfer_leader(*successor).await {
-            tracing::warn!("leadership could not be handed over: {error}");
-            return;
-        }
-        let deadline = Instant::now() + HAND_OVER;
-        while self.leads() && Instant::now() < deadline {
-            sleep(LOOK).await;
-        }
+        self.world.hand_over().await;
     }
 }
 
@@ -309,7 +276,7 @@ async fn gossip(settings: &Settings, started: &Started) -> Result<Gossip, StartE
     let name = started.home.lock().unwrap_or_else(PoisonError::into_inner).name();
     // Where the others were when this node was last here, too.
     let mut seeds = settings.join.clone();
-    let known = started.replica.position().1;
+    let known = started.world.replica.position().1;
     seeds.extend(known.membership().nodes().map(|(_, member)| member.address.clone()));
     seeds.retain(|seed| *seed != started.member.address);
     let advertise = settings.door.advertise.as_deref().map(resolve).transpose()?;
@@ -319,12 +286,13 @@ async fn gossip(settings: &Settings, started: &Started) -> Result<Gossip, StartE
         listen: settings.door.listen,
         advertise,
         seeds,
-        keys: keyring(&started.replica, &started.home),
+        keys: keyring(&started.world.replica, &started.home),
         about: About {
             member: started.member.clone(),
             admin: settings.admin.clone(),
             version: settings.version.clone(),
             stays_learner: settings.stays_learner,
+            wants_no_group: settings.wants_no_group,
         },
         interval: gossip::Config::INTERVAL,
     };

@@ -22,7 +22,7 @@ const WRITE: Duration = Duration::from_secs(20);
 impl Node {
     /// The members that would be given up, or why this node must not go on without them.
     pub async fn lost_members(&self) -> Result<BTreeMap<u64, Member>, String> {
-        if self.forward.catch_up(ELECTION).await.is_ok() {
+        if self.world.forward.catch_up(ELECTION).await.is_ok() {
             return Err(
                 "the cluster has a majority; `tollgate node forget` is for single nodes that are gone"
                     .to_owned(),
@@ -43,7 +43,7 @@ impl Node {
             let (node, member) = (*node, member.clone());
             async move {
                 let target = Target { node, address: member.address.clone(), lane: Lane::Control };
-                ping(&self.peers, &target).await.is_none().then_some((node, member))
+                ping(&self.world.peers, &target).await.is_none().then_some((node, member))
             }
         });
         let asked: Vec<_> = asked.collect();
@@ -56,19 +56,20 @@ impl Node {
         let members = self.metrics().membership_config;
         let left = members.nodes().filter(|(node, _)| !lost.contains_key(node));
         let left = left.map(|(node, member)| (*node, member.clone())).collect();
-        seize(&self.raft, left).await?;
-        self.abstention.end();
-        self.forward
+        seize(&self.world.raft, left).await?;
+        self.world.abstention.end();
+        self.world
+            .forward
             .catch_up(WRITE)
             .await
             .map_err(|error| format!("this node does not lead yet: {error}"))?;
         for node in lost.keys().copied() {
             let written =
-                self.forward.write_again(Proposal::Forget(Farewell { node, at: stamp() }), WRITE).await;
+                self.world.forward.write_again(Proposal::Forget(Farewell { node, at: stamp() }), WRITE).await;
             written.map_err(|error| {
                 format!("there is a majority, but node {node} is still to be forgotten: {error}")
             })?;
-            self.peers.forget(node);
+            self.world.peers.forget(node);
         }
         Ok(())
     }

@@ -26,6 +26,8 @@ pub struct Settings {
     pub voters: Option<u8>,
     /// Whether this one serves and never votes.
     pub stays_learner: bool,
+    /// Whether its region is to have no group.
+    pub wants_no_group: bool,
     /// A label for people.
     pub name: String,
     /// Where it stands.

@@ -7,41 +7,27 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
-use openraft::{Raft, RaftMetrics};
+use openraft::RaftMetrics;
 use tokio::net::TcpListener;
 use tokio::time::{Instant, sleep};
 
-use super::events::Events;
+use super::consensus::Consensus;
 use super::inquiry::Inquiry;
 use super::reception::reception;
 use super::settings::{NotReachable, Settings};
-use super::twin;
-use crate::engine::sled::{OpenError, Owner, SledEngine};
-use crate::engine::writer::{self, WriterThread};
+use crate::engine::sled::OpenError;
 use crate::identity::folder::{Folder, FolderError};
 use crate::identity::home::{Found, Home};
-use crate::identity::{Admitted, Newcomer, NodeName};
+use crate::identity::{Admitted, Newcomer};
 use crate::planted;
-use crate::raft::abstention::Abstention;
-use crate::raft::forward::{self, Forward};
-use crate::raft::log_store::LogStore;
-use crate::raft::network::{self, Network, Served};
-use crate::raft::pace;
-use crate::raft::replica::Replica;
-use crate::raft::settings::config;
-use crate::raft::state_machine::{Offload, Setup as MachineSetup, StateMachine};
 use crate::raft::types::{Member, Types};
-use crate::snapshots::Shelf;
-use crate::snapshots::folder::Disk;
-use crate::state::State;
 use crate::state::cluster::{self, FORMAT, Founding, Secrets};
 use crate::state::nodes::FIRST_NODE;
 use crate::state::sealed::Sealed;
 use crate::state::{Applied, Proposal};
+use crate::transport::handlers::GroupHandlers;
 use crate::transport::join::{JoinError, join};
-use crate::transport::{Credentials, Handlers, Keys, Peers, Server, Setup};
-use crate::transport::{detour, distance};
-use crate::wallet::Batcher;
+use crate::transport::{Credentials, Handlers, Keys, Peers, Server, Setup, detour};
 
 /// The founder's first entries: a disk's syncs, and no network.
 const FOUND: Duration = Duration::from_secs(30);
@@ -50,25 +36,14 @@ const JOIN: Duration = Duration::from_mins(2);
 /// Between two rounds of asking.
 const JOIN_PAUSE: Duration = Duration::from_millis(500);
 
-const LOG: &str = "log";
-const SNAPSHOTS: &str = "snapshots";
-
 /// A node whose Raft runs.
 pub(super) struct Started {
     pub(super) home: Arc<Mutex<Home>>,
     pub(super) member: Member,
     pub(super) keys: Keys,
-    pub(super) peers: Peers,
-    pub(super) raft: Raft<Types, StateMachine>,
-    pub(super) forward: Forward,
-    pub(super) replica: Replica,
-    pub(super) events: Events,
-    pub(super) batcher: Batcher,
+    pub(super) world: Consensus,
     pub(super) inquiry: Inquiry,
-    pub(super) log: crate::engine::log::Log,
-    pub(super) log_thread: WriterThread,
-    pub(super) shelf: Shelf,
-    pub(super) abstention: Abstention,
+    pub(super) group_handlers: GroupHandlers,
     pub(super) server: Server,
 }
 
@@ -115,7 +90,7 @@ pub(super) async fn start(settings: &mut Settings, listener: TcpListener) -> Res
             let founder = home.sealed_authority().is_some();
             let started = run(*home, member, data, listener).await?;
             // Perhaps it ended before the first entry was written.
-            if founder && started.replica.look(|state| state.cluster().is_none()) {
+            if founder && started.world.replica.look(|state| state.cluster().is_none()) {
                 found(&started, settings.voters).await?;
             }
             Ok(started)
@@ -162,107 +137,25 @@ async fn run(home: Home, member: Member, data: &Path, listener: TcpListener) -> 
     let keys = Keys::new(&Credentials::of(&home)).map_err(|error| failed(&error))?;
     let peers = Peers::new(keys.clone());
 
-    let engine = open_log(data, name).map_err(StartError::Log)?;
-    let abstention = engine.lost_up_to().map_or_else(Abstention::default, |index| {
-        tracing::error!(
-            index,
-            "the log has lost its last entries: this node does not vote until it has them again"
-        );
-        Abstention::until(index)
-    });
-    let (log, log_thread) = writer::start(engine).map_err(|error| StartError::Disk("the log", error))?;
-    let kept = Disk::open(data.join(SNAPSHOTS)).map_err(|error| StartError::Disk("snapshots", error))?;
-    let shelf = Shelf::open(Arc::new(kept)).map_err(|error| StartError::Disk("snapshots", error))?;
-
-    let events = Events::new();
-    let mut machine = open_machine(&shelf, &events)?;
-    let replica = machine.replica();
-    let mut store = LogStore::open(log.clone()).await.map_err(|error| StartError::Disk("the log", error))?;
-    if let Some(address) =
-        twin::elsewhere(&peers, &member, &mut store, &mut machine).await.map_err(StartError::Failed)?
-    {
-        return Err(StartError::Twin { node: name.node, address });
-    }
-    let config = Arc::new(config().map_err(|error| failed(&error))?);
-    let raft = Raft::new(name.node, config, Network::new(peers.clone()), store, machine)
-        .await
-        .map_err(|error| failed(&error))?;
-    let forward = Forward::new(raft.clone(), peers.clone());
-
-    let home = Arc::new(Mutex::new(home));
     let mut handlers = Handlers::default();
-    let consensus =
-        Served { raft: raft.clone(), shelf, peers: peers.clone(), region: member.region.clone(), abstention };
-    network::serve(&mut handlers, &consensus);
-    distance::serve(&mut handlers);
-    let Served { shelf, abstention, peers: measured, .. } = consensus;
-    tokio::spawn(pace::keep(raft.clone(), name.node, abstention.clone(), move || {
-        measured.distances().farthest()
-    }));
-    forward::serve(&mut handlers, &raft);
-    let here = name.node;
-    let batcher = Batcher::start(raft.clone(), replica.clone(), forward.clone(), here, events.nudges());
-    batcher.serve(&mut handlers);
+    let world = Consensus::open(data, (name, &member), peers, &mut handlers).await?;
+    let Consensus { peers, replica, forward, .. } = &world;
+    let (home, group_handlers) = (Arc::new(Mutex::new(home)), handlers.groups().clone());
     let inquiry = Inquiry::new(peers.clone(), replica.clone());
     inquiry.serve(&mut handlers);
-    detour::serve(&mut handlers, &peers);
+    detour::serve(&mut handlers, peers);
     let known = replica.clone();
     // Not "known": a newcomer knows nobody before the leader has spoken to it.
-    let belongs = Arc::new(move |node| known.look(|state| !is_forgotten(state, node)));
+    let belongs = Arc::new(move |node| known.look(|state| !state.nodes().is_forgotten(node)));
     let reception = Some(reception(replica.clone(), forward.clone(), Arc::clone(&home)));
     let server = Server::start(listener, Setup { keys: keys.clone(), handlers, belongs, reception })
         .map_err(|error| failed(&error))?;
-    Ok(Started {
-        home,
-        member,
-        keys,
-        peers,
-        raft,
-        forward,
-        replica,
-        events,
-        batcher,
-        inquiry,
-        log,
-        log_thread,
-        shelf,
-        abstention,
-        server,
-    })
-}
-
-/// The log is made first: without snapshots beside it, no log means that the node never ran.
-fn open_log(data: &Path, name: NodeName) -> Result<SledEngine, OpenError> {
-    let owner = Owner { cluster: u128::from_be_bytes(name.cluster.bytes()), node: name.node };
-    if data.join(SNAPSHOTS).exists() || data.join(LOG).exists() {
-        SledEngine::open_to_mend(&data.join(LOG), owner)
-    } else {
-        SledEngine::create(&data.join(LOG), owner)
-    }
-}
-
-fn open_machine(shelf: &Shelf, events: &Events) -> Result<StateMachine, StartError> {
-    let told = events.clone();
-    let setup = MachineSetup {
-        seed: rand::random(),
-        listener: Arc::new(move |event| told.tell(event)),
-        offload: Offload::Threads,
-    };
-    let (machine, damaged) =
-        StateMachine::open(shelf.clone(), setup).map_err(|error| StartError::Disk("snapshots", error))?;
-    for one in damaged {
-        tracing::error!("a snapshot was damaged and set aside ({:?}); an older one is used", one);
-    }
-    Ok(machine)
-}
-
-fn is_forgotten(state: &State, node: u64) -> bool {
-    state.nodes().forgotten().any(|(gone, _)| gone == node)
+    Ok(Started { home, member, keys, world, inquiry, group_handlers, server })
 }
 
 /// Makes this node a cluster of one.
 async fn found(started: &Started, voters: Option<u8>) -> Result<(), StartError> {
-    let Started { home, member, raft, forward, .. } = started;
+    let Started { home, member, world: Consensus { raft, forward, .. }, .. } = started;
     let failed = |error: &dyn fmt::Display| StartError::Failed(error.to_string());
     let founding = {
         let home = home.lock().unwrap_or_else(std::sync::PoisonError::into_inner);

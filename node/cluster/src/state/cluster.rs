@@ -9,7 +9,7 @@ use crate::raft::types::Member;
 
 /// The newest format of proposals, state and snapshots that this program knows. A cluster has the one that it was founded
 /// with or raised to, and only programs that know it may take part.
-pub const FORMAT: u32 = 2;
+pub const FORMAT: u32 = 3;
 
 /// No certificate and no sealed secret of the cluster is longer.
 pub const MOST_SECRET_BYTES: usize = 16 << 10;

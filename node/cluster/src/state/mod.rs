@@ -25,8 +25,9 @@ pub mod warnings;
 
 use std::fmt;
 
-use tollgate_ratelimit::Ledger;
+use tollgate_ratelimit::ledger::command::NodeId;
 use tollgate_ratelimit::ledger::outcome::Nudge;
+use tollgate_ratelimit::{Command, Ledger};
 
 use self::cluster::{Cluster, Founding};
 use self::history::History;
@@ -119,6 +120,11 @@ impl State {
             return Err(Refused::NotFounded);
         }
         let (applied, part) = match proposal {
+            Proposal::Quota { commands, .. }
+                if !self.knows_regions() && commands.iter().any(|one| matches!(one, Command::Region(_))) =>
+            {
+                return Err(Refused::invalid("format", "one that knows regions", "an older one"));
+            }
             Proposal::Quota { at, commands } => {
                 let asked = Commands { at: *at, commands };
                 let (outcomes, nudges) = quota::apply(&mut self.quota, &self.nodes, asked)?;
@@ -148,11 +154,14 @@ impl State {
                 return Ok(Effect::of(Applied::Nothing, None));
             }
         };
-        self.follow_format();
+        self.inform_ledger();
         Ok(Effect::of(applied, Some(part)))
     }
 
-    fn follow_format(&mut self) {
+    /// Tells the ledger what it goes by and does not keep itself.
+    fn inform_ledger(&mut self) {
+        self.quota
+            .place(self.nodes.all().map(|(id, node)| (NodeId(id), node.member.region.clone())).collect());
         if self.keeps_history() {
             self.quota.archive_rows();
         }
@@ -161,6 +170,11 @@ impl State {
     /// Whether the cluster's format has [`History`], and rows with all columns.
     pub fn keeps_history(&self) -> bool {
         self.cluster.as_ref().is_some_and(|cluster| cluster.format >= history::SINCE_FORMAT)
+    }
+
+    /// Whether its format has groups and reserves.
+    pub fn knows_regions(&self) -> bool {
+        self.cluster.as_ref().is_some_and(|cluster| cluster.format >= quota::REGIONS_FORMAT)
     }
 
     /// Volumes, operators' changes, and warnings.
@@ -185,6 +199,7 @@ impl State {
     fn forget(&mut self, farewell: Farewell) -> Result<Effect, Refused> {
         let applied = self.nodes.forget(farewell)?;
         let nudges = quota::forget(&mut self.quota, farewell.node, farewell.at);
+        self.inform_ledger();
         Ok(Effect { applied, nudges, changed: Some(Part::Nodes) })
     }
 

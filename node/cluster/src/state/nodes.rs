@@ -93,6 +93,11 @@ impl Nodes {
         self.forgotten.iter().map(|(id, node)| (*id, node))
     }
 
+    /// Whether a node is one of those.
+    pub fn is_forgotten(&self, id: u64) -> bool {
+        self.forgotten.contains_key(&id)
+    }
+
     pub(super) fn register(&mut self, id: u64, asked: &Registration) -> Result<Applied, Refused> {
         check(&asked.member)?;
         if let Some((id, _)) = self.known.iter().find(|(_, node)| node.request == asked.request) {

@@ -11,6 +11,9 @@ use super::refused::Refused;
 /// So many commands may be in one entry. Each has bounds of its own.
 pub const MOST_COMMANDS: usize = 10_000;
 
+/// The data format that has groups and reserves.
+pub const REGIONS_FORMAT: u32 = 3;
+
 /// Commands as they come out of the log.
 #[derive(Clone, Copy)]
 pub(super) struct Commands<'a> {
@@ -29,7 +32,7 @@ pub(super) fn apply(
     }
     let mut nudges = Vec::new();
     let outcomes = asked.commands.iter().map(|command| {
-        if let Some(rejected) = not_for_the_ledger(command, nodes) {
+        if let Some(rejected) = not_for_the_ledger(command, nodes).filter(|_| ledger.borrower().is_none()) {
             return Outcome::Rejected(rejected);
         }
         let applied = ledger.apply(command, asked.at);
@@ -47,7 +50,7 @@ pub(super) fn forget(ledger: &mut Ledger, node: u64, at: Timestamp) -> Vec<Nudge
     nudges
 }
 
-/// What the ledger must not see: sessions of nodes that are none, and forgetting a node's sessions but not the node.
+/// What the world's ledger must not see: sessions of nodes that are none, and forgetting a node's sessions but not the node.
 fn not_for_the_ledger(command: &Command, nodes: &Nodes) -> Option<Rejected> {
     match command {
         Command::OpenSession { node, .. } if nodes.node(node.0).is_none() => Some(Rejected::UnknownNode),
@@ -62,6 +65,7 @@ fn not_for_the_ledger(command: &Command, nodes: &Nodes) -> Option<Rejected> {
         | Command::Batches(_)
         | Command::CloseSession { .. }
         | Command::Adjust(_)
+        | Command::Region(_)
         | Command::Tick => None,
     }
 }

@@ -96,7 +96,7 @@ impl State {
             if chunk.section < SECTIONS { quota.take(&chunk)? } else { state.take(&chunk)? }
         }
         state.quota = quota.finish().map_err(RestoreError::Inconsistent)?;
-        state.follow_format();
+        state.inform_ledger();
         if reader.cluster() == state.cluster_id() {
             Ok(Restored { state, position })
         } else {

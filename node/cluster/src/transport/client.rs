@@ -1,6 +1,6 @@
 //! Calls to other nodes, over connections that are kept and made again when they broke.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -16,10 +16,10 @@ use tonic::{Request, Status, Streaming};
 use super::Method;
 use super::call::CallError;
 use super::codec::Raw;
-use super::connect::Dial;
+use super::connect::{Dial, Unheard};
 use super::detour::Detours;
 use super::distance::Distances;
-use super::envelope::Call;
+use super::envelope::{Call, GROUP};
 use super::lane::{Lane, Target};
 use super::method::MOST_ANSWER_BYTES;
 use super::server::{CONNECTION_WINDOW, PING_EVERY, PING_WAIT, STREAM_WINDOW};
@@ -38,6 +38,9 @@ pub struct Peers {
     /// To those who can't be reached directly.
     detours: Option<Arc<Detours>>,
     distances: Arc<Distances>,
+    unheard: Unheard,
+    /// Whose consensus is called: a region's, or else the world's.
+    group: Option<u32>,
 }
 
 #[derive(Default)]
@@ -49,14 +52,31 @@ struct Channels {
 impl Peers {
     /// With the credentials in force at each connect.
     pub fn new(keys: Keys) -> Self {
-        let members =
-            Self { keys: keys.clone(), channels: Arc::default(), detours: None, distances: Arc::default() };
-        Self {
+        let members = Self {
             keys,
             channels: Arc::default(),
-            detours: Some(Arc::new(Detours::new(members))),
+            detours: None,
             distances: Arc::default(),
-        }
+            unheard: Unheard::default(),
+            group: None,
+        };
+        Self { channels: Arc::default(), detours: Some(Arc::new(Detours::new(members.clone()))), ..members }
+    }
+
+    /// The same connections, for calls to a region's group.
+    #[must_use]
+    pub fn of_group(&self, group: u32) -> Self {
+        Self { group: Some(group), distances: Arc::default(), ..self.clone() }
+    }
+
+    /// The group that calls go to, if not to the world.
+    pub const fn group(&self) -> Option<u32> {
+        self.group
+    }
+
+    /// Whom gossip does not hear. Those are dialled seldom, once that has failed for a while.
+    pub fn unheard(&self, nodes: BTreeSet<u64>) {
+        *self.unheard.lock().unwrap_or_else(PoisonError::into_inner) = nodes;
     }
 
     /// How far the voters are.
@@ -153,6 +173,9 @@ impl Peers {
         let here = self.keys.current().name;
         let mut request = Request::new(message);
         Call { cluster: here.cluster, from: here.node, to: target.node }.write(request.metadata_mut());
+        if let Some(group) = self.group {
+            request.metadata_mut().insert(GROUP, group.into());
+        }
         request
     }
 
@@ -184,6 +207,8 @@ impl Peers {
             address,
             detours: self.detours.clone(),
             complaint: Arc::default(),
+            unheard: Arc::clone(&self.unheard),
+            tries: Arc::default(),
         };
         // The name is the certificate's; where it leads to is the dial's business. "http" because tonic adds no TLS.
         Endpoint::from_static("http://node")

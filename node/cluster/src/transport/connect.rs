@@ -1,12 +1,13 @@
 //! One connection to a node: its host looked up, TCP, TLS with the name that it must have.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::future::Future;
 use std::io;
 use std::pin::{Pin, pin};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures_util::future::{Either as First, select};
 use hyper_util::rt::TokioIo;
@@ -29,6 +30,28 @@ use crate::identity::NodeName;
 /// A node that is there has answered by then. Afterwards others are asked for a way to it, too.
 const HEAD_START: Duration = Duration::from_millis(300);
 
+/// A node that gossip does not hear, and that was dialled in vain for so long, is dialled so often.
+const GONE: (Duration, Duration) = (Duration::from_mins(1), Duration::from_secs(30));
+
+/// Nodes that gossip does not hear.
+pub(super) type Unheard = Arc<Mutex<BTreeSet<u64>>>;
+
+/// The first and the last try since there was a connection.
+#[derive(Debug, Default)]
+pub(super) struct Tries(Option<(Instant, Instant)>);
+
+impl Tries {
+    /// Whether to try now.
+    fn begin(&mut self, now: Instant, is_unheard: impl FnOnce() -> bool) -> bool {
+        let (first, last) = self.0.get_or_insert((now, now));
+        let rests = *last - *first >= GONE.0 && now - *last < GONE.1 && is_unheard();
+        if !rests {
+            *last = now;
+        }
+        !rests
+    }
+}
+
 /// A connection of its own, or one through another member.
 pub(super) type Way = Either<TcpStream, DuplexStream>;
 
@@ -43,6 +66,8 @@ pub(super) struct Dial {
     pub(super) detours: Option<Arc<Detours>>,
     /// What was complained about last: a node that is away is logged once, not ten times a second.
     pub(super) complaint: Arc<Mutex<Option<String>>>,
+    pub(super) unheard: Unheard,
+    pub(super) tries: Arc<Mutex<Tries>>,
 }
 
 /// Why there is no connection.
@@ -65,7 +90,20 @@ impl Service<Uri> for Dial {
     fn call(&mut self, _uri: Uri) -> Self::Future {
         let dial = self.clone();
         Box::pin(async move {
+            let tries = || dial.tries.lock().unwrap_or_else(PoisonError::into_inner);
+            let is_unheard =
+                || dial.unheard.lock().unwrap_or_else(PoisonError::into_inner).contains(&dial.node);
+            if !tries().begin(Instant::now(), is_unheard) {
+                return Err(unreachable(
+                    &dial.asked().0,
+                    &dial.address,
+                    &io::Error::other("it has been gone for a while"),
+                ));
+            }
             let connected = dial.reach_node().await;
+            if connected.is_ok() {
+                *tries() = Tries::default();
+            }
             dial.complain(connected.as_ref().err());
             connected.map(TokioIo::new)
         })
@@ -186,3 +224,24 @@ impl fmt::Display for DialError {
 }
 
 impl std::error::Error for DialError {}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_that_is_gone_is_dialled_seldom() {
+        let (start, mut tries) = (Instant::now(), Tries::default());
+        for (second, is_unheard, is_tried, why) in [
+            (0, true, true, "the first"),
+            (1, true, true, "it may be starting"),
+            (60, true, true, "the last of these"),
+            (61, true, false, "it is gone"),
+            (90, true, true, "gossip may be wrong"),
+            (91, true, false, "it was not"),
+            (92, false, true, "it is back"),
+        ] {
+            assert_eq!(tries.begin(start + Duration::from_secs(second), || is_unheard), is_tried, "{why}");
+        }
+    }
+}

@@ -16,6 +16,8 @@ const CALL: u8 = 1;
 /// The version of the messages.
 const BODY: u8 = 1;
 const HEADER: &str = "tollgate-call-bin";
+/// Beside it in calls to a region's group: its number.
+pub(super) const GROUP: &str = "tollgate-group";
 /// Version, cluster, from, to.
 const LENGTH: usize = 1 + 16 + 8 + 8;
 

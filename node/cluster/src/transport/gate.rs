@@ -18,7 +18,7 @@ use tonic::server::{Grpc, StreamingService, UnaryService};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::codec::Raw;
-use super::envelope::Call;
+use super::envelope::{Call, GROUP};
 use super::handlers::{Belongs, Caller, Handler, Handlers, Messages, Once, Streamed};
 use super::incoming::Visitor;
 use super::method::{MOST_ANSWER_BYTES, Method};
@@ -62,7 +62,11 @@ impl Gate {
         let mut grpc = Grpc::new(Raw)
             .max_decoding_message_size(method.most_bytes())
             .max_encoding_message_size(MOST_ANSWER_BYTES);
-        match self.handlers.of(method) {
+        let handler = match self.handler(&request, method) {
+            Ok(handler) => handler,
+            Err(refusal) => return refusal.status().into_http(),
+        };
+        match &handler {
             Some(Handler::Once(answer)) => {
                 let once = Unary { answer: Arc::clone(answer), caller, deadline: method.deadline() };
                 grpc.unary(once, request).await
@@ -73,6 +77,14 @@ impl Gate {
             }
             None => no_such_call(request.uri().path()).status().into_http(),
         }
+    }
+
+    fn handler(&self, request: &http::Request<Body>, method: Method) -> Result<Option<Handler>, Refusal> {
+        let Some(group) = request.headers().get(GROUP) else { return Ok(self.handlers.of(method).cloned()) };
+        let (group, groups) =
+            (group.to_str().ok().and_then(|text| text.parse().ok()), self.handlers.groups().lock());
+        let none = || Refusal::Busy { what: "this node takes no part in that group".to_owned() };
+        Ok(group.and_then(|group: u32| groups.get(&group)).ok_or_else(none)?.of(method).cloned())
     }
 
     /// What is called, and by whom.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use futures_util::Stream;
@@ -40,7 +40,17 @@ pub(crate) enum Handler {
 
 /// Handlers by call. A call without one is refused.
 #[derive(Clone, Default)]
-pub struct Handlers(BTreeMap<Method, Handler>);
+pub struct Handlers(BTreeMap<Method, Handler>, GroupHandlers);
+
+/// Those of regions' groups, which come and go while the server runs. Clones are the same.
+#[derive(Clone, Default)]
+pub(crate) struct GroupHandlers(Arc<Mutex<BTreeMap<u32, Handlers>>>);
+
+impl GroupHandlers {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, BTreeMap<u32, Handlers>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
 
 impl Handlers {
     /// `answer` takes one message and gives one.
@@ -61,6 +71,10 @@ impl Handlers {
     {
         let boxed = move |caller, messages| Box::pin(answer(caller, messages)) as Later<Messages>;
         self.0.insert(method, Handler::Streamed(Arc::new(boxed)));
+    }
+
+    pub(crate) const fn groups(&self) -> &GroupHandlers {
+        &self.1
     }
 
     pub(crate) fn of(&self, method: Method) -> Option<&Handler> {

@@ -1,7 +1,7 @@
 //! The stream between a node's wallet and the leader: batches up, answers and nudges down, in the wire encoding of
 //! `tollgate-ratelimit`.
 //!
-//! A message is one byte that says what it is, the group (budgets may one day be spread over several Raft groups), and the
+//! A message is one byte that says what it is, the Raft group, and the
 //! payload. A batch travels as the command that it will be, so that its version is the log's.
 
 use std::time::Duration;
@@ -22,7 +22,7 @@ use super::{CallError, Method, Peers};
 /// From a wallet to the leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Up {
-    /// The Raft group; there is one, 0.
+    /// The Raft group: 0, the one that the call goes to.
     pub group: u32,
     /// What the node has to say.
     pub batch: Batch,

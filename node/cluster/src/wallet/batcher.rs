@@ -14,7 +14,7 @@ use openraft::async_runtime::WatchReceiver;
 use tokio::sync::{Semaphore, broadcast, mpsc};
 use tokio::time::{MissedTickBehavior, interval};
 use tollgate_ratelimit::Command;
-use tollgate_ratelimit::ledger::command::{Batch, SessionId};
+use tollgate_ratelimit::ledger::command::{Batch, Item, SessionId, Target};
 use tollgate_ratelimit::ledger::outcome::{Answer, Nudge, Outcome};
 
 use super::clock::stamp;
@@ -103,8 +103,12 @@ impl Batcher {
             commit_us: AtomicU64::new(0),
         };
         let batcher = Self(Arc::new(inner));
-        tokio::spawn(batcher.clone().propose(queued));
-        tokio::spawn(batcher.clone().nudge(nudges));
+        let (proposing, nudging) = (batcher.clone().propose(queued), batcher.clone().nudge(nudges));
+        let nudging = tokio::spawn(nudging);
+        tokio::spawn(async move {
+            proposing.await;
+            nudging.abort();
+        });
         batcher
     }
 
@@ -168,6 +172,9 @@ impl Batcher {
                 );
                 return;
             }
+            if !self.may_answer(&batch).await {
+                continue;
+            }
             let before = self.wallets().insert(session, downs.clone());
             if before.is_none_or(|before| !before.same_channel(&downs)) {
                 self.recall_again(session, &downs);
@@ -175,6 +182,25 @@ impl Batcher {
             if self.0.queue.send(Queued { batch, to: downs.clone() }).await.is_err() {
                 return;
             }
+        }
+    }
+
+    /// A group answers nobody after its mandate. And it hears of a new budget a moment later than its nodes may: that is waited for.
+    async fn may_answer(&self, batch: &Batch) -> bool {
+        let begun = Instant::now();
+        loop {
+            let stands = self.0.replica.look(|state| {
+                let (ledger, now) = (state.quota(), stamp());
+                let borrower = ledger.borrower()?;
+                let is_new =
+                    |item: &Item| matches!(&item.target, Target::Current(name) if ledger.awaits(name.budget));
+                Some((borrower.has_lapsed(now), !borrower.is_cut_off(now) && batch.items.iter().any(is_new)))
+            });
+            let (has_lapsed, awaits) = stands.unwrap_or_default();
+            if !awaits || begun.elapsed() >= CATCH_UP {
+                return !has_lapsed;
+            }
+            tokio::time::sleep(FILL).await;
         }
     }
 
@@ -216,7 +242,11 @@ impl Batcher {
                     spoken_at = Instant::now();
                 }
                 _ = tick.tick() => {
-                    let is_idle = spoken_at.elapsed() > IDLE_TICK;
+                    if self.0.forward.is_over() {
+                        return;
+                    }
+                    let has_groups = self.0.replica.look(|state| !state.quota().groups().is_empty());
+                    let is_idle = spoken_at.elapsed() > IDLE_TICK && !has_groups;
                     if self.leads() && (!is_idle || ticked_at.elapsed() > IDLE_TICK) {
                         ticked_at = Instant::now();
                         let _it_goes_on = tokio::time::timeout(FILL, self.write(vec![Command::Tick])).await;

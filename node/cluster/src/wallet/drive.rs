@@ -9,8 +9,6 @@ use std::{future, io};
 
 use futures_util::{StreamExt, stream};
 use metrics::{counter, histogram};
-use openraft::Raft;
-use openraft::async_runtime::WatchReceiver;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::{Instant, MissedTickBehavior, interval};
@@ -29,9 +27,8 @@ use super::{Figures, Shared, clock};
 use crate::figures;
 use crate::identity::home::Home;
 use crate::raft::forward::Forward;
-use crate::raft::state_machine::StateMachine;
-use crate::raft::types::Types;
-use crate::run::Node;
+use crate::run::Consensus;
+use crate::transport::refusal::Leader;
 use crate::transport::wallet::{self, Down, Downs, Up};
 use crate::transport::{Lane, Peers, Target};
 
@@ -75,7 +72,6 @@ type Reopening = JoinHandle<io::Result<(Opened, Vec<Unfinished>)>>;
 /// Where the leader is found.
 #[derive(Clone)]
 struct Directory {
-    raft: Raft<Types, StateMachine>,
     forward: Forward,
     peers: Peers,
     batcher: Batcher,
@@ -97,14 +93,14 @@ struct Open {
 
 impl Driver {
     /// Opens a session and its journal.
-    pub(super) async fn start(node: &Node, folder: &Path) -> io::Result<Self> {
-        let directory = Directory {
-            raft: node.raft().clone(),
-            forward: node.forward().clone(),
-            peers: node.peers().clone(),
-            batcher: node.batcher().clone(),
-            home: node.shared_home(),
-        };
+    pub(super) async fn start(
+        consensus: &Consensus,
+        home: Arc<Mutex<Home>>,
+        folder: &Path,
+    ) -> io::Result<Self> {
+        let Consensus { forward, peers, batcher, .. } = consensus;
+        let directory =
+            Directory { forward: forward.clone(), peers: peers.clone(), batcher: batcher.clone(), home };
         let boot = directory.home().boot();
         let kept = folder.to_owned();
         let left =
@@ -328,10 +324,10 @@ impl Driver {
 
     /// Looks for the leader again where the way to it is gone.
     fn keep_link(&mut self) {
-        let leader = self.directory.leader();
+        let leader = self.directory.forward.known_leader();
         let is_due = match &self.link {
             Link::None { since } => since.elapsed() >= RECONNECT,
-            Link::Open(open) => leader.is_some_and(|leader| leader != open.leader),
+            Link::Open(open) => leader.as_ref().is_some_and(|leader| leader.node != open.leader),
             Link::Opening(_) => false,
         };
         if let (true, Some(leader)) = (is_due, leader) {
@@ -408,7 +404,7 @@ impl Directory {
         }
     }
 
-    async fn open(self, leader: u64) -> Option<Open> {
+    async fn open(self, Leader { node: leader, member }: Leader) -> Option<Open> {
         if leader == self.peers.here() {
             let (ups, from_batcher) = self.batcher.attach(leader).ok()?;
             let downs = stream::unfold(from_batcher, |mut from_batcher| async {
@@ -416,21 +412,13 @@ impl Directory {
             });
             return Some(Open { leader, ups, downs: downs.boxed() });
         }
-        let target = {
-            let metrics = self.raft.metrics().borrow_watched().clone();
-            let member = metrics.membership_config.membership().get_node(&leader)?.clone();
-            Target { node: leader, address: member.address, lane: Lane::Control }
-        };
+        let target = Target { node: leader, address: member.address, lane: Lane::Control };
         let (ups, sent) = mpsc::channel(4);
         let sent =
             stream::unfold(sent, |mut sent: mpsc::Receiver<Up>| async { Some((sent.recv().await?, sent)) });
         let downs = wallet::open(&self.peers, &target, sent, CONNECT).await;
         let downs = downs.inspect_err(|error| tracing::debug!("no way to the leader: {error}")).ok()?;
         Some(Open { leader, ups, downs })
-    }
-
-    fn leader(&self) -> Option<u64> {
-        self.raft.metrics().borrow_watched().current_leader
     }
 
     fn home(&self) -> std::sync::MutexGuard<'_, Home> {
@@ -459,6 +447,7 @@ fn count(answers: &[ItemAnswer]) {
             Verdict::Held => "held",
             Verdict::Exhausted { .. } => "exhausted",
             Verdict::TooLarge { .. } => "too_large",
+            Verdict::Unreachable => "cut_off",
             Verdict::NotKept => "not_kept",
         };
         counter!(figures::DENIED, "reason" => reason).increment(1);

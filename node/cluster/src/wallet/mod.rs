@@ -9,6 +9,7 @@
 //! ```
 
 mod batcher;
+mod choice;
 pub mod clock;
 mod drive;
 mod journal;
@@ -37,13 +38,15 @@ use tollgate_ratelimit::wallet::{
 };
 
 pub use self::batcher::{Batcher, BatcherStats};
+pub use self::choice::Wallets;
 pub use self::reservation::Reservation;
 
 use self::drive::Driver;
 use self::journal::Journal;
 use self::reservation::Unsettled;
 use crate::figures;
-use crate::run::Node;
+use crate::identity::home::Home;
+use crate::run::{Consensus, Node};
 
 const JOURNAL: &str = "journal";
 /// More budgets than most requests have; past it, memory is allocated.
@@ -51,7 +54,7 @@ const FEW: usize = 8;
 /// Between two looks whether all was told.
 const LOOK: Duration = Duration::from_millis(20);
 
-/// What requests are paid from. One a node; clones are the same.
+/// What requests are paid from. One for each ledger that a node leases from; clones are the same.
 #[derive(Clone)]
 pub struct NodeWallet {
     shared: Arc<Shared>,
@@ -118,7 +121,16 @@ pub struct NodeWalletStats {
 impl NodeWallet {
     /// Opens a session for this run of the node, and begins to speak to the leader. What earlier runs left is told by and by.
     pub async fn start(node: &Node, data: &Path) -> io::Result<Self> {
-        let driver = Driver::start(node, &data.join(JOURNAL)).await?;
+        Self::open(&node.world, node.shared_home(), data).await
+    }
+
+    /// The same in any ledger.
+    pub(crate) async fn open(
+        consensus: &Consensus,
+        home: Arc<Mutex<Home>>,
+        folder: &Path,
+    ) -> io::Result<Self> {
+        let driver = Driver::start(consensus, home, &folder.join(JOURNAL)).await?;
         let shared = Arc::clone(driver.shared());
         let (stop, stopped) = oneshot::channel();
         let task = tokio::spawn(driver.run(stopped));
@@ -218,12 +230,22 @@ impl NodeWallet {
         }
     }
 
+    /// Whether it is the same one.
+    pub fn is(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.shared, &other.shared)
+    }
+
+    /// Gives nothing out any more, and refuses those who wait.
+    pub(crate) fn dismiss(&self) {
+        self.shared.dispatch(self.shared.wallet.drain(clock::now()));
+        self.shared.wake.notify_one();
+    }
+
     /// Ends in peace: gives nothing out any more, tells the rest and gives back what is left. Whether all was told in time;
     /// what was not is told by the next run.
     pub async fn drain(&self, within: Duration) -> bool {
         let deadline = Instant::now() + within;
-        self.shared.dispatch(self.shared.wallet.drain(clock::now()));
-        self.shared.wake.notify_one();
+        self.dismiss();
         while !self.shared.wallet.drained() && Instant::now() < deadline {
             sleep(LOOK).await;
         }

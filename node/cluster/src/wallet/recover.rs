@@ -68,6 +68,10 @@ pub(super) async fn write(forward: &Forward, command: Command) -> Outcome {
             Ok(written) => tracing::info!("the cluster does not take it yet: {:?}", written.applied),
             Err(error) => tracing::info!("no word from the cluster's leader yet: {error}"),
         }
+        if forward.is_over() {
+            // Nobody may take it for written.
+            return std::future::pending().await;
+        }
         sleep(PAUSE).await;
     }
 }

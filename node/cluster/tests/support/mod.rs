@@ -50,6 +50,7 @@ impl Member {
             token,
             voters: None,
             stays_learner: false,
+            wants_no_group: false,
             name: "a node".to_owned(),
             region: String::new(),
             zone: String::new(),

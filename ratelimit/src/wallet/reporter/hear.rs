@@ -65,11 +65,14 @@ impl Reporter {
     }
 
     fn applied(&mut self, flight: &Flight, answer: &Answer, now: NodeTime, woken: &mut Vec<Woken>) {
+        // However long a machine slept meanwhile, a lost answer is asked for again before leases end.
+        let most_ms = (self.settings.validity_ms / BEATS / say::PATIENCE).max(1);
+        let seen_ms = now.since(flight.sent_at).clamp(1, most_ms);
         if flight.copies == 1 {
-            // However long a machine slept meanwhile, a lost answer is asked for again before leases end.
-            let most_ms = (self.settings.validity_ms / BEATS / say::PATIENCE).max(1);
-            let seen_ms = now.since(flight.sent_at).clamp(1, most_ms);
             self.round_trip_ms = (3 * self.round_trip_ms + seen_ms).div_ceil(4);
+        } else if !fault::planted(Fault::SequenceUnchecked) {
+            // Nobody knows which copy was answered (Karn): patience doubles until one is enough. That fault shows only in copies.
+            self.round_trip_ms = seen_ms.min(2 * self.round_trip_ms);
         }
         if fault::planted(Fault::RowsSentTwice) && flight.copies > 1 {
             self.rejoin_rows(flight.batch.rows.clone());
@@ -124,6 +127,7 @@ impl Reporter {
                         let forget_at = now.plus(validity_ms / BEATS);
                         entry.deny(about, Denied::TooLarge { limit }, forget_at, now);
                     }
+                    Verdict::Unreachable => entry.deny(about, Denied::Unreachable, now.plus(HELD_MS), now),
                     Verdict::NotKept => entry.not_kept(NodeTime(u64::MAX), now),
                 }
                 let has_more = item.keep == Keep::Open && entry.has_more_to_tell(about);

@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use super::allotment::{Allotment, Terms};
 use super::notes::Notes;
-use super::{Full, MOST_ALLOTMENTS, Settings};
+use super::{Full, Heartbeats, MOST_ALLOTMENTS, Settings};
 use crate::budget::BucketName;
 use crate::ledger::command::{LeaseId, SessionId};
 use crate::ledger::rows::{Row, RowKey};
@@ -64,6 +64,7 @@ pub(super) struct Reporter {
     most_items: usize,
     round_trip_ms: u64,
     is_lost: bool,
+    pub(super) heartbeats: Heartbeats,
     waiters: BTreeMap<u64, Waiter>,
     deadlines: BTreeSet<(NodeTime, u64)>,
     next_ticket: u64,
@@ -122,6 +123,7 @@ impl Reporter {
             most_items: say::MOST_ITEMS,
             round_trip_ms: FIRST_ROUND_TRIP_MS,
             is_lost: false,
+            heartbeats: Heartbeats::Always,
             waiters: BTreeMap::new(),
             deadlines: BTreeSet::new(),
             next_ticket: 0,

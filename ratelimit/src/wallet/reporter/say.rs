@@ -10,6 +10,7 @@ use crate::ledger::command::{Batch, Item, Keep, LeaseId, Target};
 use crate::ledger::limits;
 use crate::time::NodeTime;
 use crate::unit::Amount;
+use crate::wallet::Heartbeats;
 
 /// Items after which a batch is full; the last allotment may add a few more. Half of what the ledger takes.
 pub(super) const MOST_ITEMS: usize = limits::MOST_ITEMS / 2;
@@ -77,7 +78,8 @@ impl Reporter {
         self.notice(now);
         let draft = self.draft(now);
         let rows = self.take_rows();
-        if draft.items.is_empty() && rows.is_empty() && now < self.heartbeat_at {
+        let rests = self.heartbeats == Heartbeats::WithLeases && self.leases.is_empty();
+        if draft.items.is_empty() && rows.is_empty() && (now < self.heartbeat_at || rests) {
             return None;
         }
         self.sequence += 1;

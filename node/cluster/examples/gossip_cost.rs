@@ -1,0 +1,56 @@
+//! What gossip costs a node, and how soon a death is known: so many real nodes on loopback.
+//! `cargo run --release -p tollgate-cluster --example gossip_cost -- NODES [SLOWER]`. On a small machine, rounds can be so many times
+//! slower; the figures are those of the real pace.
+
+use std::error::Error;
+
+use tollgate_cluster::gossip::seal::{Key, Keyring};
+use tollgate_cluster::gossip::view::About;
+use tollgate_cluster::gossip::{Config, Gossip, start};
+
+const MEASURED_ROUNDS: u32 = 40;
+
+#[tokio::main]
+async fn main() -> Result<(), Box<dyn Error>> {
+    let count: u64 = std::env::args().nth(1).ok_or("expected the number of nodes")?.parse()?;
+    let slower: u32 = std::env::args().nth(2).map_or(Ok(1), |text| text.parse())?;
+    let mut nodes: Vec<Gossip> = Vec::new();
+    for node in 1..=count {
+        let config = Config {
+            cluster: "measured".to_owned(),
+            node,
+            listen: ([127, 0, 0, 1], 0).into(),
+            advertise: None,
+            seeds: nodes.iter().rev().step_by(10).map(|one| one.address().to_string()).collect(),
+            keys: Keyring::of(Key::derive(&[7; 32], "measured").map_err(|_| "a short key")?),
+            about: About::default(),
+            interval: Config::INTERVAL * slower,
+        };
+        nodes.push(start(config).await?);
+    }
+    let mut applied = 1_000_000;
+    // A round of a busy cluster. How many nodes have a wrong view after it.
+    let mut round = async |nodes: &[Gossip]| {
+        applied += 7;
+        for one in nodes {
+            one.say_applied(applied);
+        }
+        tokio::time::sleep(Config::INTERVAL * slower).await;
+        nodes.iter().filter(|one| one.peers().borrow().len() != nodes.len()).count()
+    };
+    while round(&nodes).await > 0 {}
+    let sent = |nodes: &[Gossip]| nodes.iter().map(Gossip::sent_bytes).sum::<u64>();
+    let (before, mut wrong) = (sent(&nodes), 0);
+    for _ in 0..MEASURED_ROUNDS {
+        wrong += round(&nodes).await;
+    }
+    let rate = (sent(&nodes) - before) / count / (Config::INTERVAL * MEASURED_ROUNDS).as_secs();
+    println!("{count} nodes: each sends {rate} bytes a second; {wrong} wrong views");
+    nodes.pop();
+    let mut rounds = 1;
+    while round(&nodes).await > 0 {
+        rounds += 1;
+    }
+    println!("all know of a death after {:?}", Config::INTERVAL * rounds);
+    Ok(())
+}

@@ -1,0 +1,254 @@
+//! Regions' groups on a node. What they decide is in [`tollgate_ratelimit::ledger::regions`]; here they get a Raft log, voters and
+//! a way to the world.
+//!
+//! ```text
+//!  the world's leader   founding: which regions have a group
+//!  every node           a Part in <data>/groups/<number>: a wallet, and a log that stays empty unless the node is a member
+//!  a group's leader     voters: three nodes of the region keep the log · relay: notices down, reports up
+//! ```
+
+pub(crate) mod founding;
+mod relay;
+mod voters;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, DirBuilder, File};
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::time::Duration;
+
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep};
+use tollgate_ratelimit::ledger::command::{NodeId, SessionId};
+use tollgate_ratelimit::ledger::regions::{Borrower, Group, Phase};
+
+use crate::gossip::Gossip;
+use crate::identity::home::Home;
+use crate::raft::forward::Forward;
+use crate::raft::replica::Replica;
+use crate::raft::types::Member;
+use crate::run::{Consensus, StartError};
+use crate::transport::handlers::GroupHandlers;
+use crate::transport::refusal::Leader;
+use crate::transport::{Handlers, Peers};
+use crate::wallet::NodeWallet;
+
+const FOLDER: &str = "groups";
+/// A group has so many voters, and a region needs as many nodes to have one.
+const VOTERS: usize = 3;
+const LOOK: Duration = Duration::from_millis(50);
+/// After a start that failed.
+const AGAIN: Duration = Duration::from_secs(5);
+/// A leader that stops waits so long for the world to have its rows.
+const LAST_ROWS: Duration = Duration::from_secs(2);
+
+/// What groups need of their node.
+pub(crate) struct Setup {
+    pub(crate) data: PathBuf,
+    pub(crate) home: Arc<Mutex<Home>>,
+    pub(crate) member: Member,
+    pub(crate) peers: Peers,
+    pub(crate) handlers: GroupHandlers,
+    pub(crate) gossip: Arc<Gossip>,
+    pub(crate) world: Replica,
+    pub(crate) to_world: Forward,
+}
+
+/// The groups that this node takes part in: its region's, and that of a region where it stood before.
+pub(crate) struct Groups {
+    pub(crate) setup: Arc<Setup>,
+    running: Mutex<BTreeMap<SessionId, Running>>,
+}
+
+struct Running {
+    part: Arc<Part>,
+    tasks: JoinSet<()>,
+}
+
+/// This node's part in one group.
+pub(crate) struct Part {
+    id: SessionId,
+    setup: Arc<Setup>,
+    consensus: Consensus,
+    /// There once the group has opened a session.
+    pub(crate) wallet: OnceLock<NodeWallet>,
+}
+
+impl Groups {
+    pub(crate) fn new(setup: Setup) -> Arc<Self> {
+        Arc::new(Self { setup: Arc::new(setup), running: Mutex::default() })
+    }
+
+    /// Starts and ends parts as the world's state says, while the node runs.
+    pub(crate) async fn keep(this: Weak<Self>) {
+        let mut wanted = this.upgrade().map(|this| this.setup.kept()).unwrap_or_default();
+        let mut tried_at: BTreeMap<SessionId, Instant> = BTreeMap::new();
+        while let Some(this) = this.upgrade() {
+            let Setup { world, member, .. } = &*this.setup;
+            let is_ours = |group: &Group| group.region == member.region && group.phase != Phase::Lost;
+            world.look(|state| {
+                wanted
+                    .extend(state.quota().groups().iter().filter(|(_, one)| is_ours(one)).map(|(id, _)| *id));
+            });
+            for id in wanted.clone() {
+                if world.look(|state| state.quota().is_over(id)) {
+                    this.remove(id).await;
+                    wanted.remove(&id);
+                    tried_at.remove(&id);
+                } else if !this.running().contains_key(&id)
+                    && tried_at.get(&id).is_none_or(|at| at.elapsed() >= AGAIN)
+                {
+                    tried_at.insert(id, Instant::now());
+                    if let Err(error) = Box::pin(this.start(id)).await {
+                        tracing::error!(
+                            group = id.0,
+                            "this node takes no part in its region's quota: {error}"
+                        );
+                    }
+                }
+            }
+            this.gossip();
+            drop(this);
+            sleep(LOOK).await;
+        }
+    }
+
+    pub(crate) fn parts(&self) -> Vec<Arc<Part>> {
+        self.running().values().map(|running| Arc::clone(&running.part)).collect()
+    }
+
+    pub(crate) fn failure(&self) -> Option<String> {
+        self.parts()
+            .iter()
+            .find_map(|part| part.consensus.failure())
+            .map(|why| format!("in the region's group, {why}"))
+    }
+
+    /// Before a planned stop.
+    pub(crate) async fn hand_over(&self) {
+        let deadline = Instant::now() + LAST_ROWS;
+        for part in self.parts() {
+            while part.consensus.leads()
+                && part.borrower(Borrower::untold_rows) > Some(0)
+                && Instant::now() < deadline
+            {
+                sleep(LOOK).await;
+            }
+            part.consensus.hand_over().await;
+        }
+    }
+
+    pub(crate) async fn stop(&self) {
+        for part in self.parts() {
+            self.end(part.id).await;
+        }
+    }
+
+    async fn start(&self, id: SessionId) -> Result<(), StartError> {
+        let (setup, folder) = (Arc::clone(&self.setup), self.setup.folder(id));
+        let made = DirBuilder::new().recursive(true).mode(0o700).create(&folder);
+        made.and_then(|()| folder.ancestors().take(3).try_for_each(|one| File::open(one)?.sync_all()))
+            .map_err(|error| StartError::Disk("the group's folder", error))?;
+        let (name, mut handlers) =
+            (setup.home.lock().unwrap_or_else(PoisonError::into_inner).name(), Handlers::default());
+        let consensus =
+            Consensus::open(&folder, (name, &setup.member), setup.peers.of_group(id.0), &mut handlers)
+                .await?;
+        setup.handlers.lock().insert(id.0, handlers);
+        let (part, mut tasks) =
+            (Arc::new(Part { id, setup, consensus, wallet: OnceLock::new() }), JoinSet::new());
+        tasks.spawn(voters::keep(Arc::clone(&part)));
+        tasks.spawn(relay::keep(Arc::clone(&part)));
+        tasks.spawn(Arc::clone(&part).open_wallet());
+        self.running().insert(id, Running { part, tasks });
+        Ok(())
+    }
+
+    async fn end(&self, id: SessionId) {
+        self.setup.handlers.lock().remove(&id.0);
+        let Some(Running { part, mut tasks }) = self.running().remove(&id) else { return };
+        tasks.shutdown().await;
+        if let Some(wallet) = part.wallet.get() {
+            wallet.dismiss();
+            wallet.abandon().await;
+        }
+        part.consensus.stop().await;
+    }
+
+    async fn remove(&self, id: SessionId) {
+        self.end(id).await;
+        match fs::remove_dir_all(self.setup.folder(id)) {
+            Ok(()) => tracing::info!(group = id.0, "the region's group has ended"),
+            Err(error) => tracing::warn!(group = id.0, "the folder of a group that has ended stays: {error}"),
+        }
+    }
+
+    /// Says where this node leads, and hears who does.
+    fn gossip(&self) {
+        let (view, mut said) = (self.setup.gossip.peers(), BTreeMap::new());
+        for part in self.parts() {
+            said.insert(part.id.0, part.consensus.raft.as_leader().map_or(0, |leader| leader.term()));
+            let view = view.borrow();
+            let claims =
+                view.iter().filter_map(|(node, peer)| Some((*peer.news.groups.get(&part.id.0)?, *node)));
+            let newest = claims.max().filter(|(term, _)| *term > 0);
+            let leader = |node| Leader { node, member: view[&node].about.member.clone() };
+            part.consensus.forward.hear_of(newest.map(|(term, node)| (term, leader(node))));
+        }
+        self.setup.gossip.say_groups(&said);
+    }
+
+    fn running(&self) -> MutexGuard<'_, BTreeMap<SessionId, Running>> {
+        self.running.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Setup {
+    fn folder(&self, id: SessionId) -> PathBuf {
+        self.data.join(FOLDER).join(id.0.to_string())
+    }
+
+    /// The groups that earlier runs took part in.
+    fn kept(&self) -> BTreeSet<SessionId> {
+        let entries = fs::read_dir(self.data.join(FOLDER)).into_iter().flatten().flatten();
+        entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).map(SessionId).collect()
+    }
+}
+
+impl Part {
+    /// Whether this node's requests should be paid from it. Once its wallet is open, a no is final.
+    pub(crate) fn is_wanted(&self) -> bool {
+        self.in_world(|group| group.phase == Phase::Open && group.region == self.setup.member.region)
+            == Some(true)
+    }
+
+    /// Also of a group that closes: an earlier run may have left something to tell.
+    async fn open_wallet(self: Arc<Self>) {
+        while self.in_world(|group| group.phase).is_none_or(|phase| phase == Phase::Forming) {
+            sleep(LOOK).await;
+        }
+        loop {
+            match NodeWallet::open(&self.consensus, Arc::clone(&self.setup.home), &self.setup.folder(self.id))
+                .await
+            {
+                Ok(wallet) => return drop(self.wallet.set(wallet)),
+                Err(error) => tracing::warn!(group = self.id.0, "no session in the region's group: {error}"),
+            }
+            sleep(AGAIN).await;
+        }
+    }
+
+    fn is_founder(&self) -> bool {
+        self.in_world(|group| group.reports == 0 && group.voters == [NodeId(self.setup.peers.here())])
+            == Some(true)
+    }
+
+    fn in_world<T>(&self, look: impl FnOnce(&Group) -> T) -> Option<T> {
+        self.setup.world.look(|state| state.quota().groups().get(&self.id).map(look))
+    }
+
+    fn borrower<T>(&self, look: impl FnOnce(&Borrower) -> T) -> Option<T> {
+        self.consensus.replica.look(|state| state.quota().borrower().map(look))
+    }
+}

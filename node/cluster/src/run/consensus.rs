@@ -1,0 +1,199 @@
+//! One Raft group as a node has it: log, snapshots, replica, and what answers its calls. Every node has the world's, and its
+//! region's if there is one.
+
+use std::fmt;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use openraft::Raft;
+use openraft::async_runtime::WatchReceiver;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep};
+
+use super::events::Events;
+use super::start::{Metrics, StartError};
+use super::{keep, twin};
+use crate::engine::log::Log;
+use crate::engine::sled::{OpenError, Owner, SledEngine};
+use crate::engine::writer::{self, WriterThread};
+use crate::identity::NodeName;
+use crate::raft::abstention::Abstention;
+use crate::raft::forward::{self, Forward};
+use crate::raft::log_store::LogStore;
+use crate::raft::network::{self, Network, Served};
+use crate::raft::replica::Replica;
+use crate::raft::settings::config;
+use crate::raft::state_machine::{Offload, Setup as MachineSetup, StateMachine};
+use crate::raft::types::{Member, Types};
+use crate::raft::{compaction, pace};
+use crate::snapshots::Shelf;
+use crate::snapshots::folder::Disk;
+use crate::transport::{Handlers, Peers, distance};
+use crate::wallet::Batcher;
+
+const LOG: &str = "log";
+const SNAPSHOTS: &str = "snapshots";
+/// A planned stop waits this long for another leader.
+const HAND_OVER: Duration = Duration::from_secs(3);
+/// Between two looks whether another one leads.
+const LOOK: Duration = Duration::from_millis(20);
+
+/// See the file's purpose.
+pub(crate) struct Consensus {
+    pub(crate) peers: Peers,
+    pub(crate) raft: Raft<Types, StateMachine>,
+    pub(crate) forward: Forward,
+    pub(crate) replica: Replica,
+    pub(crate) events: Events,
+    pub(crate) batcher: Batcher,
+    pub(crate) abstention: Abstention,
+    log: Log,
+    _tasks: JoinSet<()>,
+    /// Ends last: Raft writes until it has stopped.
+    _log_thread: WriterThread,
+}
+
+impl Consensus {
+    /// Starts from what is in a folder, and adds its calls to `handlers`.
+    pub(crate) async fn open(
+        folder: &Path,
+        (name, member): (NodeName, &Member),
+        peers: Peers,
+        handlers: &mut Handlers,
+    ) -> Result<Self, StartError> {
+        let failed = |error: &dyn fmt::Display| StartError::Failed(error.to_string());
+        let engine = open_log(folder, name).map_err(StartError::Log)?;
+        let abstention = engine.lost_up_to().map_or_else(Abstention::default, |index| {
+            tracing::error!(
+                index,
+                "the log has lost its last entries: this node does not vote until it has them again"
+            );
+            Abstention::until(index)
+        });
+        let (log, log_thread) = writer::start(engine).map_err(|error| StartError::Disk("the log", error))?;
+        let kept =
+            Disk::open(folder.join(SNAPSHOTS)).map_err(|error| StartError::Disk("snapshots", error))?;
+        let shelf = Shelf::open(Arc::new(kept)).map_err(|error| StartError::Disk("snapshots", error))?;
+
+        let events = Events::new();
+        let mut machine = open_machine(&shelf, &events)?;
+        let replica = machine.replica();
+        let mut store =
+            LogStore::open(log.clone()).await.map_err(|error| StartError::Disk("the log", error))?;
+        if peers.group().is_none()
+            && let Some(address) =
+                twin::elsewhere(&peers, member, &mut store, &mut machine).await.map_err(StartError::Failed)?
+        {
+            return Err(StartError::Twin { node: name.node, address });
+        }
+        let config = Arc::new(config().map_err(|error| failed(&error))?);
+        let raft = Raft::new(name.node, config, Network::new(peers.clone()), store, machine)
+            .await
+            .map_err(|error| failed(&error))?;
+        let forward = Forward::new(raft.clone(), peers.clone());
+
+        let served = Served {
+            raft: raft.clone(),
+            shelf,
+            peers: peers.clone(),
+            region: member.region.clone(),
+            abstention,
+        };
+        network::serve(handlers, &served);
+        distance::serve(handlers);
+        forward::serve(handlers, &raft);
+        let batcher =
+            Batcher::start(raft.clone(), replica.clone(), forward.clone(), name.node, events.nudges());
+        batcher.serve(handlers);
+
+        let (Served { shelf, abstention, peers: measured, .. }, mut tasks) = (served, JoinSet::new());
+        tasks.spawn(pace::keep(raft.clone(), name.node, abstention.clone(), move || {
+            measured.distances().farthest()
+        }));
+        tasks.spawn(keep::measure(raft.clone(), peers.clone()));
+        tasks.spawn(compaction::keep(raft.clone(), log.clone(), shelf));
+        Ok(Self {
+            peers,
+            raft,
+            forward,
+            replica,
+            events,
+            batcher,
+            abstention,
+            log,
+            _tasks: tasks,
+            _log_thread: log_thread,
+        })
+    }
+
+    pub(crate) fn metrics(&self) -> Metrics {
+        self.raft.metrics().borrow_watched().clone()
+    }
+
+    pub(crate) fn leads(&self) -> bool {
+        self.raft.metrics().borrow_watched().current_leader == Some(self.peers.here())
+    }
+
+    /// Why it has ended, if it has.
+    pub(crate) fn failure(&self) -> Option<String> {
+        let of_log = self.log.failure().map(|error| format!("the log fails: {error}"));
+        let ended = || self.raft.metrics().borrow_watched().running_state.clone().err();
+        of_log.or_else(|| ended().map(|why| format!("consensus has ended: {why}")))
+    }
+
+    pub(crate) async fn stop(&self) {
+        if let Err(error) = self.raft.shutdown().await {
+            tracing::error!("Raft did not stop: {error}");
+        }
+    }
+
+    /// Hands leadership to the voter that has most of the log.
+    pub(crate) async fn hand_over(&self) {
+        let metrics = self.metrics();
+        if metrics.current_leader != Some(self.peers.here()) {
+            return;
+        }
+        let Some(followers) = metrics.replication.as_ref() else { return };
+        let voters: Vec<u64> = metrics.membership_config.membership().voter_ids().collect();
+        let others =
+            followers.iter().filter(|(node, _)| **node != self.peers.here() && voters.contains(node));
+        let Some((successor, _)) = others.max_by_key(|(_, matched)| matched.as_ref().map(|at| at.index))
+        else {
+            return;
+        };
+        if let Err(error) = self.raft.trigger().transfer_leader(*successor).await {
+            tracing::warn!("leadership could not be handed over: {error}");
+            return;
+        }
+        let deadline = Instant::now() + HAND_OVER;
+        while self.leads() && Instant::now() < deadline {
+            sleep(LOOK).await;
+        }
+    }
+}
+
+/// The log is made first: without snapshots beside it, no log means that the node never ran.
+fn open_log(data: &Path, name: NodeName) -> Result<SledEngine, OpenError> {
+    let owner = Owner { cluster: u128::from_be_bytes(name.cluster.bytes()), node: name.node };
+    if data.join(SNAPSHOTS).exists() || data.join(LOG).exists() {
+        SledEngine::open_to_mend(&data.join(LOG), owner)
+    } else {
+        SledEngine::create(&data.join(LOG), owner)
+    }
+}
+
+fn open_machine(shelf: &Shelf, events: &Events) -> Result<StateMachine, StartError> {
+    let told = events.clone();
+    let setup = MachineSetup {
+        seed: rand::random(),
+        listener: Arc::new(move |event| told.tell(event)),
+        offload: Offload::Threads,
+    };
+    let (machine, damaged) =
+        StateMachine::open(shelf.clone(), setup).map_err(|error| StartError::Disk("snapshots", error))?;
+    for one in damaged {
+        tracing::error!("a snapshot was damaged and set aside ({:?}); an older one is used", one);
+    }
+    Ok(machine)
+}

@@ -1,0 +1,161 @@
+//! A region with a quota of its own, on real nodes. The first node stands elsewhere and is the cluster's only voter, so the region is
+//! cut off while that one is down.
+
+#[expect(dead_code, reason = "no test file uses all of it")]
+mod rust;
+
+use std::time::{Duration, Instant};
+
+use rust::cluster::Cluster;
+use rust::manifest::{GATEWAY, openai, route, rule};
+use rust::{Ask, Gateway, Process, Simulator, until};
+use serde_json::Value;
+
+const LIMIT: u64 = 24;
+/// Half of the limit, between two regions.
+const ADVANCE: u64 = 6;
+
+async fn start(regions: &[&'static str], more: &str) -> (Simulator, Cluster) {
+    let simulator = Simulator::start(&[]).await;
+    let spec = format!(
+        "{{unit: requests, limit: {LIMIT}, per: ['header:x-user'], window: {{lifetime: true}}{more}}}"
+    );
+    let budget = format!("---\nkind: Budget\nmetadata: {{name: each}}\nspec: {spec}\n");
+    let routes = route("all", "", &rule("sim", "{name: openai}", ""));
+    let cluster = Cluster::spread(
+        regions,
+        &[GATEWAY, &openai("openai", &simulator.address()), &routes, &budget].concat(),
+    )
+    .await;
+    (simulator, cluster)
+}
+
+fn node(cluster: &Cluster, place: usize) -> &Gateway {
+    cluster.nodes[place].as_ref().expect("it runs")
+}
+
+async fn lease_from(cluster: &Cluster, places: &[usize], whom: &str) {
+    for place in places {
+        let from =
+            async || node(cluster, *place).shown("/v1/status").await["cluster"]["wallet"]["from"].take();
+        until(whom, async || (from().await == whom).then_some(())).await;
+    }
+}
+
+/// The region, once it is so. Some changes wait for half a minute of silence.
+async fn us(cluster: &Cluster, is_so: impl Fn(&Value) -> bool) -> Value {
+    let deadline = Instant::now() + Duration::from_mins(2);
+    loop {
+        let region = node(cluster, 0).shown("/v1/regions").await[1].take();
+        if is_so(&region) {
+            return region;
+        }
+        assert!(Instant::now() < deadline, "{region}");
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+}
+
+fn chat(user: &str) -> Ask {
+    Ask::chat("sim").header("x-user", user)
+}
+
+/// So many answers, from these nodes in turn.
+async fn spend(cluster: &Cluster, places: &[usize], user: &str, count: u64) {
+    for (_, place) in (0..count).zip(places.iter().cycle()) {
+        until("an answer", async || {
+            (node(cluster, *place).send(&chat(user)).await.status == 200).then_some(())
+        })
+        .await;
+    }
+}
+
+/// No further one, and in the end for this reason.
+async fn refused(cluster: &Cluster, place: usize, user: &str, status: u16) {
+    until("a refusal", async || {
+        let answer = node(cluster, place).send(&chat(user)).await;
+        assert_ne!(answer.status, 200, "{user} has had all");
+        (answer.status == status).then_some(())
+    })
+    .await;
+}
+
+async fn command(cluster: &Cluster, place: usize, words: &[&str]) -> (i32, String) {
+    Process::run(&[words, &["--admin", &node(cluster, place).admin.address.to_string()]].concat(), &[]).await
+}
+
+#[tokio::test]
+async fn a_region_goes_on_alone_and_gives_all_back_when_it_shrinks() {
+    let (_simulator, mut cluster) = start(&["eu", "us", "us", "us"], "").await;
+    lease_from(&cluster, &[1, 2, 3], "region").await;
+    spend(&cluster, &[1, 0, 2, 3], "alice", LIMIT).await;
+    refused(&cluster, 2, "alice", 429).await;
+    let (_, shown) = command(&cluster, 0, &["status"]).await;
+    assert!(
+        shown.contains("open") && shown.contains("6 of default/each") && shown.contains(" min"),
+        "{shown}"
+    );
+
+    cluster.kill(0);
+    spend(&cluster, &[1, 2, 3], "bob", ADVANCE).await;
+    refused(&cluster, 2, "bob", 503).await;
+    node(&cluster, 2).admin.send(&Ask::get("/readyz")).await.expect(200);
+    cluster.kill(1); // It founded the group, and leads it.
+    spend(&cluster, &[2, 3], "carol", ADVANCE).await;
+
+    cluster.restart(0).await;
+    cluster.restart(1).await;
+    spend(&cluster, &[0], "bob", LIMIT - ADVANCE).await;
+    refused(&cluster, 3, "bob", 429).await;
+
+    assert_eq!(command(&cluster, 3, &["node", "leave"]).await.0, 0);
+    us(&cluster, |region| region["quota"].is_null() && region["nodes"] == 2).await;
+    spend(&cluster, &[1, 2], "carol", LIMIT - ADVANCE).await;
+    refused(&cluster, 0, "carol", 429).await;
+    assert_eq!(node(&cluster, 0).booked("sim", 3 * LIMIT).await["requests"], 3 * LIMIT);
+}
+
+#[tokio::test]
+async fn a_group_replaces_a_voter_and_its_nodes_outlive_it() {
+    let (_simulator, mut cluster) = start(&["eu", "us", "us", "us"], "").await;
+    let first = us(&cluster, |region| region["quota"] == "open").await["quota_voters"].take();
+    cluster.regions.push("us");
+    cluster.add().await;
+    lease_from(&cluster, &[4], "region").await;
+    spend(&cluster, &[4], "alice", 1).await;
+    cluster.kill(1);
+    spend(&cluster, &[4], "alice", LIMIT - 1).await; // It is no member, and finds the new leader.
+    us(&cluster, |region| region["quota_voters"][0] == first[1]).await;
+
+    cluster.kill(2);
+    cluster.kill(3);
+    spend(&cluster, &[4], "bob", LIMIT - ADVANCE).await;
+    lease_from(&cluster, &[4], "cluster").await;
+    let (code, said) = command(&cluster, 0, &["region", "release", "us"]).await;
+    assert!(code == 1 && said.contains("nothing is withheld"), "{said}");
+    for name in ["node-1", "node-2", "node-3"] {
+        until("forgotten", async || {
+            (command(&cluster, 0, &["node", "forget", name]).await.0 == 0).then_some(())
+        })
+        .await;
+    }
+    assert_eq!(us(&cluster, |region| region["quota"] == "lost").await["withheld"][0]["amount"], ADVANCE);
+    refused(&cluster, 4, "bob", 429).await;
+    assert_eq!(command(&cluster, 0, &["region", "release", "us"]).await.0, 0);
+    spend(&cluster, &[4], "bob", ADVANCE).await;
+    refused(&cluster, 0, "bob", 429).await;
+}
+
+#[tokio::test]
+async fn a_reserve_needs_no_group() {
+    let (_simulator, cluster) = start(&["eu", "us"], ", reserved: {us: 10}").await;
+    spend(&cluster, &[0], "alice", LIMIT - 10).await;
+    refused(&cluster, 0, "alice", 429).await;
+    spend(&cluster, &[1], "alice", 10).await;
+    refused(&cluster, 1, "alice", 429).await;
+    assert_eq!(node(&cluster, 1).shown("/v1/budgets").await["budgets"][0]["reserved"]["us"], 10);
+    node(&cluster, 0).booked("sim", LIMIT).await;
+    assert_eq!(
+        node(&cluster, 0).shown("/v1/ledger?region=us&group_by=region").await["rows"][0]["requests"],
+        10
+    );
+}

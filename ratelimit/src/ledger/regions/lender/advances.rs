@@ -1,0 +1,216 @@
+//! How large advances are, for how long they hold, and how they change without a moment in which two may spend the same.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use super::Phase;
+use crate::budget::{BudgetId, Enforcement};
+use crate::ledger::Ledger;
+use crate::ledger::bucket::{Bucket, most_at_once};
+use crate::ledger::command::SessionId;
+use crate::ledger::regions::ALONE_AFTER_MS;
+use crate::ledger::regions::messages::{Advance, Told, Urgency};
+use crate::time::Timestamp;
+use crate::unit::Amount;
+use crate::window::Window;
+
+/// A mandate reaches so far ahead when it is given. It bounds how long a region that is cut off serves a revoked key.
+pub const MANDATE_MS: u64 = 75 * 60_000;
+/// It is renewed so often, which costs a look at all buckets.
+const RENEWAL_MS: u64 = 10 * 60_000;
+/// Regions get this part of a budget in advance. The rest goes where it is asked for, without a recall.
+const ADVANCED_PART: u64 = 2;
+
+/// One group's advance of one budget.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Promised {
+    /// What the group was told last, and in which notice.
+    pub(super) told: Advance,
+    notice: u64,
+    /// The most that it may still claim.
+    pub(super) withheld: Advance,
+}
+
+impl Ledger {
+    /// Advances of a bucket that groups may have taken and have not claimed.
+    pub(in crate::ledger) fn unclaimed(&self, slot: u32) -> impl Iterator<Item = (SessionId, Amount)> {
+        let bucket = &self.buckets[slot];
+        self.groups().iter().filter_map(move |(id, group)| {
+            let amount = group.advances.get(&bucket.budget)?.withheld.amount;
+            let stands =
+                amount > 0 && bucket.window.start < group.until && self.lease_of(*id, slot).is_none();
+            stands.then_some((*id, amount))
+        })
+    }
+
+    /// A budget has changed. Groups that are silent hear of it when they are back.
+    pub(in crate::ledger) fn brief_all(&mut self, budget: BudgetId) {
+        for id in self.groups().keys().copied().collect::<Vec<_>>() {
+            let speaks = self.speaks(id);
+            let group = self.group(id);
+            if group.advances.contains_key(&budget) {
+                group.changed.insert(budget);
+            }
+            if speaks && group.reports > 0 {
+                self.brief(id, [budget].into());
+            } else {
+                group.regions = 0;
+            }
+        }
+    }
+
+    /// Brings a group that has reported up to date.
+    pub(super) fn renew(&mut self, id: SessionId) {
+        let (regions, until) = (self.region_count(), self.now.plus(MANDATE_MS));
+        let before = self.group(id).until;
+        if until.since(before) >= RENEWAL_MS {
+            self.group(id).until = until;
+            self.make_room(id, |bucket| (before..until).contains(&bucket.window.start));
+            self.group(id).tell(Told::Mandate { until });
+        }
+        if std::mem::replace(&mut self.group(id).regions, regions) != regions {
+            let known = self.groups()[&id].advances.keys().copied();
+            self.brief(id, self.budgets().map(|(budget, _)| budget).chain(known).collect());
+        }
+    }
+
+    /// The group has claimed all that it took before the notices that it has confirmed.
+    pub(super) fn withhold_less(&mut self, id: SessionId) {
+        let (group, mut is_less) = (self.group(id), false);
+        for promised in group.advances.values_mut().filter(|promised| promised.notice <= group.confirmed) {
+            is_less |= std::mem::replace(&mut promised.withheld, promised.told) != promised.told;
+        }
+        if is_less {
+            self.divide_again();
+            self.cede_rates(self.now);
+        }
+    }
+
+    /// Has every group's advances worked out with its next report.
+    pub(super) fn divide_again(&mut self) {
+        self.regions.groups.values_mut().for_each(|group| group.regions = 0);
+    }
+
+    fn brief(&mut self, id: SessionId, budgets: BTreeSet<BudgetId>) {
+        let (mut raised, mut terms, regions) = (BTreeSet::new(), Vec::new(), self.region_count());
+        for budget in budgets {
+            let advance = self.advance(id, budget, regions);
+            let has_buckets = self.budgets.get(&budget).is_some_and(|entry| entry.open_buckets > 0);
+            let told = self.groups()[&id].advances.get(&budget).map(|promised| promised.told);
+            if has_buckets && told.is_none() && advance.is_some() {
+                self.tell_terms(id, budget, Some(Advance::default())); // So that it can open those that have no room.
+            }
+            let group = self.group(id);
+            if !group.changed.remove(&budget) && told == advance {
+                continue;
+            }
+            terms.push((budget, advance));
+            let Some(advance) = advance else {
+                group.advances.remove(&budget);
+                continue;
+            };
+            let Promised { told, withheld, .. } = group.advances.entry(budget).or_default();
+            raised.extend((has_buckets && advance.amount > told.amount).then_some(budget));
+            *told = advance;
+            *withheld =
+                Advance { amount: withheld.amount.max(told.amount), rate: withheld.rate.max(told.rate) };
+        }
+        if !raised.is_empty() {
+            self.make_room(id, |bucket| raised.contains(&bucket.budget));
+        }
+        for (budget, advance) in terms {
+            self.tell_terms(id, budget, advance);
+        }
+        if self.group(id).is_alone {
+            self.cede_rates(self.now);
+        }
+    }
+
+    fn tell_terms(&mut self, id: SessionId, number: BudgetId, advance: Option<Advance>) {
+        let budget = advance.and(self.numbered(number)).cloned().map(Box::new);
+        let group = self.group(id);
+        group.tell(Told::Terms { id: number, budget, advance: advance.unwrap_or_default() });
+        let notice = group.told();
+        group.advances.entry(number).and_modify(|promised| promised.notice = notice);
+    }
+
+    /// Has the group open, with the advance that it knows, those of these buckets that may have no room for a larger one. One that
+    /// it has claimed is among them: the report that closes it may be on its way.
+    fn make_room(&mut self, id: SessionId, among: impl Fn(&Bucket) -> bool) {
+        let open = self.buckets.iter().filter(|(_, bucket)| among(bucket));
+        for slot in open.map(|(slot, _)| slot).collect::<Vec<_>>() {
+            if self.free_for(slot, id) < 0 || self.lease_of(id, slot).is_some() {
+                self.tell_recall(id, slot, Urgency::None);
+            }
+        }
+    }
+
+    /// Its reserve and an even part of the rest, as far as others' advances leave as much. None of a deleted budget.
+    fn advance(&self, id: SessionId, budget: BudgetId, regions: usize) -> Option<Advance> {
+        let (rule, group) =
+            (&self.budgets.get(&budget).filter(|entry| !entry.deleted)?.budget, &self.groups()[&id]);
+        if rule.is_away() || rule.enforcement == Enforcement::Shadow || group.phase == Phase::Closing {
+            return Some(Advance::default());
+        }
+        let reserved = self.reserved(budget);
+        let own = reserved.and_then(|all| all.get(&group.region)).copied().unwrap_or(0);
+        let all: Amount = reserved.into_iter().flat_map(BTreeMap::values).sum();
+        let others = self.groups().iter().filter(|(other, _)| **other != id);
+        let others = others.filter_map(|(_, other)| Some(other.advances.get(&budget)?.withheld));
+        let part = |whole: Amount, of: fn(Advance) -> Amount| {
+            let left = others.clone().map(of).fold(whole, Amount::saturating_sub);
+            left.min(own + whole.saturating_sub(all) / (ADVANCED_PART * regions as u64))
+        };
+        let rate =
+            if matches!(rule.window, Window::Rolling(_)) { part(rule.limit, |one| one.rate) } else { 0 };
+        Some(Advance { amount: part(most_at_once(rule), |one| one.amount), rate })
+    }
+
+    fn region_count(&self) -> usize {
+        let live = self.groups().values().filter(|group| group.phase != Phase::Lost);
+        self.places.values().chain(live.map(|group| &group.region)).collect::<BTreeSet<_>>().len().max(1)
+    }
+
+    /// Before each command: leaves groups that have fallen silent their part of rolling budgets, from the moment they fell silent.
+    pub(in crate::ledger) fn notice_silence(&mut self) {
+        let (now, mut since) = (self.now, None);
+        for group in self.regions.groups.values_mut() {
+            let from = group.confirmed_at.plus(ALONE_AFTER_MS);
+            let is_alone = from < now && now < group.until;
+            if std::mem::replace(&mut group.is_alone, is_alone) != is_alone {
+                since = Some(since.unwrap_or(now).min(if is_alone { from } else { now }));
+            }
+        }
+        if let Some(since) = since {
+            self.cede_rates(since);
+        }
+    }
+
+    /// Rolling buckets fill at the old rate until `at`, and then at what groups that are alone leave of it.
+    pub(super) fn cede_rates(&mut self, at: Timestamp) {
+        let is_other = |budget: &BudgetId| self.budgets[budget].ceded != self.ceded(*budget);
+        let changed: BTreeSet<BudgetId> = self.budgets.keys().copied().filter(is_other).collect();
+        if changed.is_empty() {
+            return;
+        }
+        let open = self.buckets.iter().filter(|(_, bucket)| changed.contains(&bucket.budget));
+        for slot in open.map(|(slot, _)| slot).collect::<Vec<_>>() {
+            let bucket = &mut self.buckets[slot];
+            bucket.mint(&self.budgets[&bucket.budget], at);
+        }
+        self.derive_ceded();
+    }
+
+    pub(in crate::ledger) fn derive_ceded(&mut self) {
+        let all: Vec<Amount> = self.budgets.keys().map(|budget| self.ceded(*budget)).collect();
+        self.budgets.values_mut().zip(all).for_each(|(entry, ceded)| entry.ceded = ceded);
+    }
+
+    fn ceded(&self, budget: BudgetId) -> Amount {
+        let alone = self.groups().values().filter(|group| group.is_alone);
+        alone
+            .filter_map(|group| Some(group.advances.get(&budget)?.withheld.rate))
+            .fold(0, Amount::saturating_add)
+    }
+}

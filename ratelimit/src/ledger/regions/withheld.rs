@@ -1,0 +1,139 @@
+//! What is free in a bucket and still not for whoever asks: advances, and the reserves of other regions.
+
+use super::messages::Reserved;
+use crate::budget::{BucketName, BudgetId};
+use crate::ledger::Ledger;
+use crate::ledger::command::SessionId;
+use crate::ledger::limits::MOST_NAME_BYTES;
+use crate::ledger::outcome::{Nudge, Rejected};
+use crate::time::Timestamp;
+use crate::unit::Amount;
+use crate::window::Window;
+
+/// Groups of a cluster, and reserves of a budget.
+pub const MOST_REGIONS: usize = 64;
+
+/// Of one bucket, as one region sees it.
+#[derive(Clone, Copy, Debug, Default)]
+pub(in crate::ledger) struct Withheld {
+    /// Advances that can be recalled.
+    pub(in crate::ledger) advanced: i128,
+    /// Advances of groups that are silent.
+    pub(in crate::ledger) silent: i128,
+    /// What other regions have not taken of their reserves.
+    reserved: i128,
+    /// The same if they gave back all that they hold.
+    pub(in crate::ledger) barred: i128,
+}
+
+impl Ledger {
+    /// A budget's reserves.
+    pub fn reserved(&self, budget: BudgetId) -> Option<&Reserved> {
+        self.regions.reserved.get(&budget)
+    }
+
+    /// What other regions have not spent of their reserves in a bucket, open or not.
+    pub fn reserved_elsewhere(&self, name: &BucketName, start: Timestamp, region: &str) -> Amount {
+        let Some(reserved) = self.reserved(name.budget) else { return 0 };
+        match self.find(name, start) {
+            Some(slot) => Amount::try_from(self.withheld_from(slot, Some(region)).barred).unwrap_or(0),
+            None => reserved.iter().filter(|(of, _)| *of != region).map(|(_, amount)| amount).sum(),
+        }
+    }
+
+    pub(super) fn reserve(
+        &mut self,
+        name: &str,
+        reserved: &Reserved,
+        nudges: &mut Vec<Nudge>,
+    ) -> Result<(), Rejected> {
+        let (id, budget) = self.budget(name).ok_or(Rejected::UnknownBudget)?;
+        if reserved.len() > MOST_REGIONS || reserved.keys().any(|region| region.len() > MOST_NAME_BYTES) {
+            return Err(Rejected::invalid("reserved", format!("at most {MOST_REGIONS} regions' names")));
+        }
+        let sum = reserved.values().copied().fold(0, Amount::saturating_add);
+        if sum > budget.limit || sum > 0 && matches!(budget.window, Window::Rolling(_)) {
+            return Err(Rejected::invalid(
+                "reserved",
+                "at most the limit in all, of a window that does not roll",
+            ));
+        }
+        self.regions.reserved.insert(id, reserved.clone());
+        self.regions.reserved.retain(|id, all| !all.is_empty() && self.budgets.contains_key(id));
+        self.brief_all(id);
+        for slot in self.buckets_of(id) {
+            self.tell_denied(slot, nudges);
+        }
+        Ok(())
+    }
+
+    /// What is free for this session's region. Below zero where more is out and promised than there is.
+    pub(in crate::ledger) fn free_for(&self, slot: u32, session: SessionId) -> i128 {
+        let Withheld { advanced, silent, reserved, .. } = self.withheld(slot, session);
+        self.free(slot) - advanced - silent - reserved
+    }
+
+    /// What may be granted to it now.
+    pub(in crate::ledger) fn grantable(&self, slot: u32, session: SessionId) -> Amount {
+        self.buckets[slot].grantable(self.free_for(slot, session))
+    }
+
+    pub(in crate::ledger) fn withheld(&self, slot: u32, session: SessionId) -> Withheld {
+        if self.regions.groups.is_empty() && self.regions.reserved.is_empty() {
+            return Withheld::default();
+        }
+        self.withheld_from(slot, self.region_of(session))
+    }
+
+    fn withheld_from(&self, slot: u32, asking: Option<&str>) -> Withheld {
+        let (bucket, mut all) = (&self.buckets[slot], Withheld::default());
+        for (group, amount) in self.unclaimed(slot) {
+            *(if self.speaks(group) { &mut all.advanced } else { &mut all.silent }) += i128::from(amount);
+        }
+        let (mut own_untaken, mut own_unspent) = (0, 0);
+        for region in self.reserved(bucket.budget).into_iter().flat_map(Reserved::keys) {
+            let left = self.reserve_left(slot, region);
+            let (mut untaken, mut unspent) = (left, left);
+            let leased = self.chain(bucket).map(|(_, lease)| (lease.session, lease.outstanding()));
+            for (holder, amount) in leased.chain(self.unclaimed(slot)) {
+                if self.region_of(holder) == Some(region) {
+                    untaken = untaken.saturating_sub(amount);
+                    unspent = unspent.saturating_sub(if self.speaks(holder) { 0 } else { amount });
+                }
+            }
+            if asking == Some(region) {
+                (own_untaken, own_unspent) = (i128::from(untaken), i128::from(unspent));
+            } else {
+                all.reserved += i128::from(untaken);
+                all.barred += i128::from(unspent);
+            }
+        }
+        // Reserves that were made late in a window may be more than is left: then each region's own comes first.
+        let free = self.free(slot) - all.silent;
+        all.reserved = all.reserved.min(free - all.advanced - own_untaken).max(0);
+        all.barred = all.barred.min(free + i128::from(bucket.outstanding) - own_unspent).max(0);
+        all
+    }
+
+    /// What a region has not spent of its reserve.
+    pub(super) fn reserve_left(&self, slot: u32, region: &str) -> Amount {
+        let of = |all: Option<&Reserved>| all.and_then(|all| all.get(region)).copied().unwrap_or(0);
+        of(self.reserved(self.buckets[slot].budget)).saturating_sub(of(self.regions.spent.get(&slot)))
+    }
+
+    /// Counts what a lease's holder spent against its region's reserve.
+    pub(in crate::ledger) fn spend_reserved(&mut self, lease: u32, amount: Amount) {
+        let (slot, session) = (self.leases[lease].bucket, self.leases[lease].session);
+        let Some(reserved) = self.reserved(self.buckets[slot].budget) else { return };
+        if let Some(region) = self.region_of(session).filter(|region| reserved.contains_key(*region)) {
+            let region = region.to_owned();
+            let spent = self.regions.spent.entry(slot).or_default().entry(region).or_default();
+            *spent = spent.saturating_add(amount);
+        }
+    }
+
+    fn region_of(&self, session: SessionId) -> Option<&str> {
+        let of_group = self.regions.groups.get(&session).map(|group| &group.region);
+        of_group.or_else(|| self.places.get(&self.sessions.get(&session)?.node)).map(String::as_str)
+    }
+}

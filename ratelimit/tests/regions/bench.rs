@@ -1,0 +1,211 @@
+//! A world, groups and a node in each region. Nothing travels between the ledgers unless a test says so.
+
+use std::collections::BTreeMap;
+
+use tollgate_ratelimit::budget::{BucketName, Budget, BudgetId, Enforcement, Key, OnExhausted};
+use tollgate_ratelimit::cover::{Cover, Dimension};
+use tollgate_ratelimit::ledger::command::{Batch, Item, Keep, NodeId, SessionId, Target};
+use tollgate_ratelimit::ledger::outcome::{ItemAnswer, LeaseState, Verdict};
+use tollgate_ratelimit::ledger::regions::{Notices, RegionCommand};
+use tollgate_ratelimit::time::Timestamp;
+use tollgate_ratelimit::unit::Unit;
+use tollgate_ratelimit::window::{Fixed, Period, Rolling, Window};
+use tollgate_ratelimit::wire::encode_command;
+use tollgate_ratelimit::wire::snapshot::{Reader, Writer};
+use tollgate_ratelimit::{Command, Ledger, Outcome};
+
+pub(crate) const LIMIT: u64 = 600;
+pub(crate) const REGIONS: [&str; 3] = ["ap", "eu", "us"];
+/// The limit each minute.
+pub(crate) const ROLLING: Window = Window::Rolling(Rolling { period_ms: 60_000, burst: LIMIT });
+/// Stands for the world's ledger among those of groups.
+pub(crate) const WORLD: SessionId = SessionId(0);
+
+/// A node's session in one ledger.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Node {
+    pub(crate) ledger: SessionId,
+    pub(crate) session: SessionId,
+}
+
+pub(crate) struct Bench {
+    pub(crate) now: Timestamp,
+    pub(crate) ledgers: BTreeMap<SessionId, Ledger>,
+    pub(crate) budget: Budget,
+    /// Of each region, one that leases from the world.
+    pub(crate) direct: Vec<Node>,
+    /// The commands about regions, as logs keep them.
+    pub(crate) log: Vec<Vec<u8>>,
+}
+
+pub(crate) fn minutes() -> Window {
+    Window::Fixed(Fixed { every: Period::Minute, zone: "UTC".to_owned(), boundaries: vec![] })
+}
+
+pub(crate) fn bucket(user: &str) -> BucketName {
+    BucketName { budget: BudgetId(1), key: Key(user.into()) }
+}
+
+fn places() -> BTreeMap<NodeId, String> {
+    (0..).map(NodeId).zip(REGIONS.map(str::to_owned)).collect()
+}
+
+impl Bench {
+    pub(crate) fn new(window: Window) -> Self {
+        let budget = Budget {
+            name: "b".to_owned(),
+            covers: Cover::default(),
+            per: vec![Dimension::User],
+            unit: Unit::TotalTokens,
+            limit: LIMIT,
+            window,
+            enforcement: Enforcement::Strict,
+            on_exhausted: OnExhausted::Refuse,
+        };
+        let mut world = Ledger::new(1);
+        world.place(places());
+        let mut bench = Self {
+            now: Timestamp(6_000_000_000),
+            ledgers: [(WORLD, world)].into(),
+            budget,
+            direct: vec![],
+            log: vec![],
+        };
+        bench.limit(LIMIT);
+        bench.direct = (0..REGIONS.len()).map(|region| bench.open(WORLD, region)).collect();
+        bench
+    }
+
+    pub(crate) fn world(&self) -> &Ledger {
+        &self.ledgers[&WORLD]
+    }
+
+    pub(crate) fn apply(&mut self, ledger: SessionId, command: impl Into<Command>) -> Outcome {
+        let command = command.into();
+        self.log.extend(encode_command(&command).ok().filter(|_| matches!(command, Command::Region(_))));
+        self.ledgers.entry(ledger).or_default().apply(&command, self.now).outcome
+    }
+
+    pub(crate) fn limit(&mut self, limit: u64) {
+        self.apply(WORLD, Command::SetBudget(Box::new(Budget { limit, ..self.budget.clone() })));
+    }
+
+    pub(crate) fn reserve(&mut self, amounts: [u64; 3]) {
+        let reserved =
+            REGIONS.map(str::to_owned).into_iter().zip(amounts).filter(|(_, amount)| *amount > 0).collect();
+        self.apply(WORLD, RegionCommand::Reserve { name: "b".to_owned(), reserved });
+    }
+
+    /// A node of the region's new group, which is open. None if the region has one.
+    pub(crate) fn found(&mut self, region: usize) -> Option<Node> {
+        self.apply(WORLD, RegionCommand::Found { region: REGIONS[region].to_owned(), founder: NodeId(0) });
+        let group = *self.world().groups().keys().find(|group| !self.ledgers.contains_key(group))?;
+        self.apply(group, RegionCommand::Hear(Notices::none(0)));
+        self.up(group);
+        self.pass(1_000);
+        self.down(group);
+        self.up(group);
+        Some(self.open(group, region))
+    }
+
+    fn open(&mut self, ledger: SessionId, region: usize) -> Node {
+        let opened = self.apply(ledger, Command::OpenSession { node: NodeId(region as u64), incarnation: 1 });
+        let Outcome::SessionOpened { session, .. } = opened else { panic!("{opened:?}") };
+        Node { ledger, session }
+    }
+
+    pub(crate) fn report(&self, group: SessionId) -> Option<RegionCommand> {
+        let report = self.ledgers[&group].borrower()?.report.clone()?;
+        Some(RegionCommand::Report { group, voters: vec![], report })
+    }
+
+    pub(crate) fn notices(&self, group: SessionId) -> Option<RegionCommand> {
+        let heard = self.ledgers[&group].borrower()?.heard;
+        self.world().groups().get(&group)?.notices(heard).map(RegionCommand::Hear)
+    }
+
+    pub(crate) fn up(&mut self, group: SessionId) {
+        self.report(group).map(|report| self.apply(WORLD, report));
+    }
+
+    pub(crate) fn down(&mut self, group: SessionId) {
+        self.notices(group).map(|notices| self.apply(group, notices));
+    }
+
+    pub(crate) fn pass(&mut self, ms: u64) {
+        self.now = self.now.plus(ms);
+        for ledger in self.ledgers.values_mut() {
+            ledger.apply(&Command::Tick, self.now);
+        }
+    }
+
+    /// For so many seconds these nodes' groups reach the world, and the others don't.
+    pub(crate) fn talk(&mut self, nodes: &[Node], seconds: u64) {
+        for _ in 0..2 * seconds {
+            self.pass(500);
+            for (group, ledger) in self
+                .ledgers
+                .iter()
+                .map(|(id, one)| (*id, one.borrower().map(|own| own.heard)))
+                .collect::<Vec<_>>()
+            {
+                if nodes.iter().any(|node| node.ledger == group) {
+                    self.down(group);
+                    self.up(group);
+                } else if let Some(heard) = ledger {
+                    self.apply(group, RegionCommand::Hear(Notices::none(heard)));
+                }
+            }
+        }
+    }
+
+    /// A new lease.
+    pub(crate) fn ask(&mut self, node: Node, user: &str, need: u64) -> Option<LeaseState> {
+        self.say(node, Item { need, ..item(Target::Current(bucket(user))) })
+    }
+
+    /// Ends a lease.
+    pub(crate) fn settle(&mut self, node: Node, lease: &LeaseState, (settled, overrun): (u64, u64)) {
+        self.say(node, Item { settled, overrun, keep: Keep::Close, ..item(Target::Lease(lease.lease)) });
+    }
+
+    /// Spends so much if it is granted, at once or after these groups have talked for a while.
+    pub(crate) fn spend(&mut self, node: Node, user: &str, need: u64, talking: &[Node]) -> Verdict {
+        let mut lease = self.ask(node, user, need).expect("the budget is known");
+        for _ in 0..if talking.is_empty() { 0 } else { 12 } {
+            if lease.granted == 0 {
+                self.talk(talking, 1);
+                lease =
+                    self.say(node, Item { need, ..item(Target::Lease(lease.lease)) }).expect("it is open");
+            }
+        }
+        self.settle(node, &lease, (lease.granted, 0));
+        lease.verdict
+    }
+
+    pub(crate) fn say(&mut self, Node { ledger, session }: Node, item: Item) -> Option<LeaseState> {
+        let (.., last, _) = self.ledgers[&ledger].sessions().find(|(id, ..)| *id == session)?;
+        let batch = Batch { session, sequence: last + 1, items: vec![item], rows: vec![] };
+        let Outcome::Answers(answers) = self.apply(ledger, Command::Batches(vec![batch])) else {
+            return None;
+        };
+        if let ItemAnswer::Lease(state) = answers[0].items[0] { Some(state) } else { None }
+    }
+
+    /// All ledgers go on from their snapshots, which are returned.
+    pub(crate) fn restart(&mut self) -> Vec<Vec<u8>> {
+        let restarted = self.ledgers.values_mut().map(|ledger| {
+            let mut out = Writer::begin([0; 16], Vec::new()).expect("memory");
+            ledger.write(&mut out).expect("memory");
+            let bytes = out.finish().expect("memory");
+            *ledger = Ledger::read(&mut Reader::begin(&bytes[..]).expect("whole"), 2).expect("whole");
+            ledger.place(places());
+            bytes
+        });
+        restarted.collect()
+    }
+}
+
+pub(crate) const fn item(target: Target) -> Item {
+    Item { target, want: 0, need: 0, settled: 0, overrun: 0, returned: 0, idle: 0, keep: Keep::Open }
+}

@@ -1,0 +1,155 @@
+//! Drawn histories: reports and notices come late, twice or never; groups are founded, closed and given up while they live on;
+//! advances change. `SEEDS=100000` makes it a campaign.
+
+use std::collections::BTreeMap;
+
+use tollgate_ratelimit::Command;
+use tollgate_ratelimit::ledger::command::SessionId;
+use tollgate_ratelimit::ledger::outcome::LeaseState;
+use tollgate_ratelimit::ledger::regions::{MANDATE_MS, Phase, RegionCommand};
+use tollgate_ratelimit::time::Timestamp;
+use tollgate_ratelimit::window::Window;
+
+use crate::bench::{Bench, LIMIT, Node, ROLLING, WORLD, bucket, minutes};
+use crate::dice::Dice;
+
+const STEPS: u64 = 600;
+
+#[test]
+#[expect(clippy::disallowed_methods, reason = "a campaign is asked for from outside")]
+fn nothing_is_overspent_and_the_books_close() {
+    let seeds = std::env::var("SEEDS").map_or(600, |seeds| seeds.parse().unwrap());
+    for seed in 0..seeds {
+        let (steady, restarted) = (Run::through(seed, STEPS), Run::through(seed, 97));
+        assert!(steady == restarted, "seed {seed}: ledgers that began from snapshots went another way");
+    }
+}
+
+struct Run {
+    seed: u64,
+    dice: Dice,
+    bench: Bench,
+    nodes: Vec<Node>,
+    under_way: Vec<(SessionId, RegionCommand)>,
+    open: Vec<(Node, String, LeaseState)>,
+    /// When how much was really spent, by user and window.
+    spent: BTreeMap<(String, Timestamp), Vec<(Timestamp, u64)>>,
+    has_lost: bool,
+}
+
+impl Run {
+    fn through(seed: u64, restart_every: u64) -> Vec<Vec<u8>> {
+        let mut dice = Dice(seed);
+        let bench = Bench::new(pick(&mut dice, &[minutes(), Window::Lifetime, ROLLING]));
+        let nodes = bench.direct.clone();
+        let mut run = Self {
+            seed,
+            dice,
+            bench,
+            nodes,
+            under_way: vec![],
+            open: vec![],
+            spent: BTreeMap::new(),
+            has_lost: false,
+        };
+        for step in 0..STEPS {
+            run.step(step);
+            if step % restart_every == 0 {
+                run.bench.restart();
+            }
+        }
+        run.end();
+        run.bench.restart()
+    }
+
+    fn step(&mut self, step: u64) {
+        let Self { dice, bench, .. } = self;
+        let node = pick(dice, &self.nodes);
+        let group = node.ledger;
+        match dice.below(200) {
+            0..60 => {
+                // Users come and go, so that lifetime budgets are at their end again and again.
+                let (user, need) =
+                    (format!("u{}", step / 150 + dice.below(2)), pick(dice, &[1, 20, 50, 100, 100, 200]));
+                self.open.extend(bench.ask(node, &user, need).map(|lease| (node, user.clone(), lease)));
+                self.check();
+            }
+            60..115 if !self.open.is_empty() => self.settle(),
+            115..130 => self.under_way.extend(bench.report(group).map(|report| (WORLD, report))),
+            130..140 => self.under_way.extend(bench.notices(group).map(|notices| (group, notices))),
+            140..150 if !self.under_way.is_empty() => {
+                let (to, message) = pick(dice, &self.under_way[self.under_way.len().saturating_sub(4)..]);
+                bench.apply(to, message);
+            }
+            150..160 => bench.down(group),
+            160..170 => bench.up(group),
+            170..176 => bench.talk(&self.nodes, 1),
+            176..186 => bench.pass(pick(dice, &[300, 300, 1_000, 11_000, 35_000])),
+            186..192 => self.nodes.extend([bench.found(pick(dice, &[0, 1, 2])); 2].into_iter().flatten()),
+            192..197 => bench.reserve([0; 3].map(|_| pick(dice, &[0, 0, 100, 500]))),
+            197 if dice.below(3) == 0 => bench.pass(MANDATE_MS),
+            198 if dice.below(3) == 0 => drop(bench.apply(WORLD, RegionCommand::Close { group })),
+            // Of a rate, what is forfeited comes back with time: that is right only if its holder is gone.
+            199 if self.seed.is_multiple_of(4) && bench.budget.window != ROLLING => {
+                self.has_lost = true;
+                bench.apply(WORLD, RegionCommand::GiveUp { group });
+            }
+            _ => {}
+        }
+    }
+
+    fn settle(&mut self) {
+        let (node, user, lease) = self.open.remove(0);
+        let amount = pick(&mut self.dice, &[lease.granted, lease.granted, lease.granted / 2, 0]);
+        self.bench.settle(node, &lease, (amount, 0));
+        self.spent.entry((user, lease.window.start)).or_default().push((self.bench.now, amount));
+    }
+
+    /// Were all that is leased of the last lease's bucket spent now, that would be within the budget, over any stretch of time.
+    fn check(&self) {
+        let Some((_, user, last)) = self.open.last() else { return };
+        let same = self.open.iter().filter(|(_, of, lease)| of == user && lease.window == last.window);
+        let (mut sum, now): (u64, _) = (same.map(|(.., lease)| lease.granted).sum(), self.bench.now);
+        let spent = self.spent.get(&(user.clone(), last.window.start)).into_iter().flatten().rev();
+        for (at, amount) in [&(now, 0)].into_iter().chain(spent) {
+            sum += amount;
+            // Each of four ledgers may have had nearly a whole unit at the start.
+            let refilled =
+                if self.bench.budget.window == ROLLING { 4 + now.since(*at) * LIMIT / 60_000 } else { 0 };
+            assert!(
+                sum <= LIMIT + refilled,
+                "seed {}: {user} has {sum} of {LIMIT} and {refilled}",
+                self.seed
+            );
+        }
+    }
+
+    fn end(&mut self) {
+        while !self.open.is_empty() {
+            self.settle();
+        }
+        for Node { ledger, session } in self.nodes.clone() {
+            self.bench.apply(ledger, Command::CloseSession { session });
+            self.bench.apply(WORLD, RegionCommand::Close { group: ledger });
+        }
+        self.bench.talk(&self.nodes, 8);
+        let (world, seed) = (self.bench.world(), self.seed);
+        assert!(
+            world.groups().values().all(|group| group.phase == Phase::Lost),
+            "seed {seed}: {:?}",
+            world.groups()
+        );
+        if !self.has_lost {
+            let spent: u64 = self.spent.values().flatten().map(|(_, amount)| amount).sum();
+            assert_eq!(
+                (world.spent_ever(bucket("").budget), world.groups().len()),
+                (spent, 0),
+                "seed {seed}"
+            );
+        }
+    }
+}
+
+fn pick<T: Clone>(dice: &mut Dice, from: &[T]) -> T {
+    from[usize::try_from(dice.below(from.len() as u64)).expect("an index")].clone()
+}
