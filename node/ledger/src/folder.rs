@@ -59,7 +59,7 @@ impl Folder {
         })
     }
 
-    /// Removes all others: a late volume gives its month a new one.
+    /// Removes all others: a further week, or a late volume, gives its month a new one.
     pub(crate) fn keep_rollups(&self, wanted: &[Rollup]) {
         let files =
             fs::read_dir(self.0.join(ROLLUPS)).into_iter().flatten().flatten().map(|file| file.path());

@@ -18,6 +18,7 @@ use crate::threads::{gently, repeat};
 const ZONES: (u32, u32) = (12, 14);
 /// So many rows are summed at a time. A month with fewer is read fast enough as it is. Fewer in tests.
 pub(crate) const PART_ROWS: usize = if cfg!(test) { 5_000 } else { 500_000 };
+const WEEK_HOURS: u32 = 7 * 24;
 const ROUND: Duration = Duration::from_secs(10);
 
 /// See the module's text.
@@ -28,14 +29,19 @@ pub(crate) struct Rollup {
     pub(crate) volumes: BTreeSet<Digest>,
 }
 
-/// Those that there should be of these volumes: of large months that are over.
+/// Those that there should be of these volumes: of large months, and of the whole weeks of one that is not over.
 pub(crate) fn wanted(volumes: &[Volume]) -> Vec<Rollup> {
     let newest = volumes.iter().map(|volume| volume.end_hour).max().unwrap_or(0);
     let mut months: BTreeMap<(u32, u32), (u64, BTreeSet<Digest>)> = BTreeMap::new();
     for volume in volumes {
         let (first, end) = Period::Month.around(volume.first_hour, &TimeZone::UTC);
         let (first, end) = (first.saturating_add(ZONES.0), end.saturating_sub(ZONES.1));
-        if first <= volume.first_hour && volume.end_hour <= end && end < newest {
+        let end = if end < newest {
+            end
+        } else {
+            first + newest.saturating_sub(first.saturating_add(1)) / WEEK_HOURS * WEEK_HOURS
+        };
+        if first <= volume.first_hour && volume.end_hour <= end {
             let (rows, digests) = months.entry((first, end)).or_default();
             *rows += volume.rows;
             digests.insert(volume.digest);

@@ -14,6 +14,8 @@ QUERIES = [
     "group_by=day&consumer=user-4711",
     "group_by=day&user=user-4711",
     "group_by=user&top=10&since=yesterday",
+    "group_by=user&top=10",
+    "group_by=user,model,month&team=team-7&top=1000",
 ]
 
 
@@ -24,6 +26,14 @@ def memory(node: Node) -> str:
 
 def cpu_s(node: Node) -> float:
     return sum(map(int, Path(f"/proc/{node.process.pid}/stat").read_text().split()[13:15])) / 100
+
+
+def rest(node: Node) -> None:
+    """Returns once the node has been idle for longer than the pause between two looks for rollups."""
+    before = -99.0
+    while cpu_s(node) - before > 2:
+        before = cpu_s(node)
+        time.sleep(15)
 
 
 def call_ms(node: Node) -> float:
@@ -38,8 +48,8 @@ def latency(node: Node) -> None:
     beside: list[float] = []
     alone: list[float] = []
     with ThreadPoolExecutor() as pool:
-        while len(beside) < 3000:
-            query = pool.submit(get, f"{node.admin}/v1/ledger?{QUERIES[1]}")
+        while len(beside) < 6000:
+            query = pool.submit(get, f"{node.admin}/v1/ledger?{QUERIES[4]}")
             while not query.done():
                 beside.append(call_ms(node))
             query.result()
@@ -66,8 +76,10 @@ def main() -> None:
     start("provider", [TOLLGATE, "simulate-provider", "--listen", provider])
     node = Node(data, OPENAI_API_KEY="any", OPENAI_BASE_URL=f"http://{provider}/v1")
     print(f"at the start: {memory(node)}")
-    for part in ["ledger/volumes", "ledger/summaries", "snapshots"]:
-        print(f"{part}: {sum(file.stat().st_size for file in (data / part).iterdir()):,} bytes")
+    rest(node)
+    print(f"after making rollups: CPU {cpu_s(node):.0f} s; {memory(node)}")
+    for part in ["ledger/volumes", "ledger/summaries", "ledger/rollups", "snapshots"]:
+        print(f"{part}: {sum(file.stat().st_size for file in (data / part).glob('*')):,} bytes")
     for query in QUERIES:
         begun, before = time.monotonic(), cpu_s(node)
         lines = len(get(f"{node.admin}/v1/ledger?{query}")["rows"])

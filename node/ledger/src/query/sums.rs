@@ -1,7 +1,8 @@
-//! The lines of an answer while rows are added to them. Nothing is allocated for a row whose line is known.
+//! The lines of an answer while rows are added to them.
 
 use std::cmp::{Ordering, Reverse};
 use std::hash::BuildHasher as _;
+use std::hint::black_box;
 use std::ops::Range;
 
 use hashbrown::{DefaultHashBuilder, HashMap, HashTable};
@@ -34,11 +35,11 @@ pub(crate) struct Sums<'q> {
     /// Each figure by line. Most are 0 in all rows, and take no room.
     figures: [Vec<i64>; NAMES.len()],
     places: HashTable<usize>,
-    /// The line of the row before: volumes are sorted.
-    last: usize,
     hasher: DefaultHashBuilder,
     /// The period that each hour lies in.
     periods: HashMap<u32, (u32, u32)>,
+    /// Rows whose lines are looked for next, with their hashes. Their values are in `buffer`.
+    staged: Vec<(u64, Head)>,
     buffer: Vec<u8>,
     pub(super) is_coarse: bool,
 }
@@ -65,7 +66,7 @@ impl<'q> Sums<'q> {
             heads: Vec::new(),
             values: Vec::new(),
             figures: Default::default(),
-            last: 0,
+            staged: Vec::new(),
             places: HashTable::new(),
             hasher: DefaultHashBuilder::default(),
             periods: HashMap::new(),
@@ -78,8 +79,9 @@ impl<'q> Sums<'q> {
     pub(super) fn add(&mut self, entries: &[Entry], consumers: &Consumers) -> bool {
         for Flat { texts, hours, figures } in entries.iter().map(|entry| consumers.flat(entry)) {
             if self.query.filters.iter().all(|filter| filter.takes(texts[filter.field.column() as usize]))
-                && let Some(line) = self.place(&texts, hours)
+                && self.stage(&texts, hours)
             {
+                let line = self.place()[0];
                 for (at, more) in figures.0.into_iter().enumerate().filter(|(_, more)| *more != 0) {
                     self.add_figure(at, [(line, more)]);
                 }
@@ -88,11 +90,11 @@ impl<'q> Sums<'q> {
         !entries.is_empty()
     }
 
-    /// The line of a row that has passed the filters. None where it is of another time.
-    pub(crate) fn place(&mut self, texts: &Texts<'_>, (first, end): (u32, u32)) -> Option<usize> {
-        let Self { query, heads, values, places, last, hasher, periods, buffer, is_coarse, .. } = self;
+    /// Takes a row that has passed the filters. False where it is of another time.
+    pub(crate) fn stage(&mut self, texts: &Texts<'_>, (first, end): (u32, u32)) -> bool {
+        let Self { query, staged, hasher, periods, buffer, is_coarse, .. } = self;
         if !query.overlaps((first, end)) {
-            return None;
+            return false;
         }
         *is_coarse |= first < query.hours.0 || query.hours.1 < end;
         let hours = query.period.map_or((0, 0), |period| {
@@ -100,29 +102,43 @@ impl<'q> Sums<'q> {
             *is_coarse |= end > around.1;
             if end > around.1 { (first, end) } else { around }
         });
-        buffer.clear();
+        let from = buffer.len();
         for field in &query.group_by {
             buffer.extend_from_slice(field.value(texts[field.column() as usize]).as_bytes());
             buffer.push(END);
         }
-        let is_it = |head: &Head| head.hours == hours && values[head.values.clone()] == **buffer;
-        if !heads.get(*last).is_some_and(is_it) {
-            let hash = hasher.hash_one((&buffer[..], hours));
-            *last = places.find(hash, |at| is_it(&heads[*at])).copied().unwrap_or(heads.len());
-            if *last == heads.len() {
-                heads.push(Head {
-                    values: values.len()..values.len() + buffer.len(),
-                    hours,
-                    last_hour: first,
-                });
-                values.extend_from_slice(buffer);
-                places.insert_unique(hash, *last, |at| {
-                    hasher.hash_one((&values[heads[*at].values.clone()], heads[*at].hours))
-                });
+        staged.push((
+            hasher.hash_one((&buffer[from..], hours)),
+            Head { values: from..buffer.len(), hours, last_hour: first },
+        ));
+        true
+    }
+
+    /// The lines of the rows that were staged. A million lines don't fit a cache, and one look-up waits for memory four times in
+    /// a row. So each step is taken for all rows before the next, and their waits overlap.
+    pub(crate) fn place(&mut self) -> Vec<usize> {
+        let Self { heads, values, places, hasher, staged, buffer, .. } = self;
+        let likely: Vec<_> = staged.iter().filter_map(|(hash, _)| places.find(*hash, |_| true)).collect();
+        let starts: Vec<usize> = likely.into_iter().map(|at| heads[*at].values.start).collect();
+        black_box(starts.into_iter().filter_map(|start| values.get(start)).fold(0, |all, byte| all ^ byte));
+        let lines = staged.drain(..).map(|(hash, row)| {
+            let text = &buffer[row.values.clone()];
+            if let Some(at) = places
+                .find(hash, |at| heads[*at].hours == row.hours && values[heads[*at].values.clone()] == *text)
+            {
+                heads[*at].last_hour = heads[*at].last_hour.max(row.last_hour);
+                return *at;
             }
-        }
-        heads[*last].last_hour = heads[*last].last_hour.max(first);
-        Some(*last)
+            heads.push(Head { values: values.len()..values.len() + text.len(), ..row });
+            values.extend_from_slice(text);
+            places.insert_unique(hash, heads.len() - 1, |at| {
+                hasher.hash_one((&values[heads[*at].values.clone()], heads[*at].hours))
+            });
+            heads.len() - 1
+        });
+        let lines = lines.collect();
+        buffer.clear();
+        lines
     }
 
     /// Adds to one figure of these lines.

@@ -14,6 +14,10 @@ use super::{FIGURES, HOUR_MS, START, UNTIL};
 use crate::figures::NAMES;
 use crate::query::sums::Sums;
 use crate::query::{Filter, MOST_LINES, Query};
+use crate::threads::give_way;
+
+/// The lines of so many rows fit a cache.
+const STAGED_ROWS: usize = 512;
 
 /// A consumer and an end user.
 pub(crate) type Caller = (ByteArray, ByteArray);
@@ -103,13 +107,18 @@ fn add(group: &dyn RowGroupReader, mut rows: Vec<usize>, query: &Query, sums: &m
     let (start, until) = (values::<Int64Type>(group, START)?, values::<Int64Type>(group, UNTIL)?);
     let hour = |ms: i64| u32::try_from(ms / HOUR_MS).unwrap_or_default();
     let mut texts = Texts::default();
-    let lines = rows.into_iter().filter_map(|row| {
-        for (at, values) in &columns {
-            texts[*at] = text(&values[row]);
-        }
-        Some((row, sums.place(&texts, (hour(start[row]), hour(until[row])))?))
-    });
-    let lines: Vec<(usize, usize)> = lines.collect();
+    let mut lines: Vec<(usize, usize)> = Vec::with_capacity(rows.len());
+    for some in rows.chunks(STAGED_ROWS) {
+        let staged = some.iter().copied().filter(|row| {
+            for (at, values) in &columns {
+                texts[*at] = text(&values[*row]);
+            }
+            sums.stage(&texts, (hour(start[*row]), hour(until[*row])))
+        });
+        let staged: Vec<usize> = staged.collect();
+        lines.extend(staged.into_iter().zip(sums.place()));
+        give_way();
+    }
     let zero = &0_i64.to_le_bytes()[..];
     let figures = (0..NAMES.len()).filter(|at| {
         !lines.is_empty() && bounds(group.metadata().column(FIGURES + at)) != Some((zero, zero))
@@ -127,6 +136,7 @@ fn text(value: &ByteArray) -> &str {
 
 /// One for each row of the group.
 fn values<T: DataType>(group: &dyn RowGroupReader, at: usize) -> Result<Vec<T::T>> {
+    give_way();
     let wrong = || ParquetError::General(format!("column {at} is not that of a volume"));
     let (rows, mut values) = (usize::try_from(group.metadata().num_rows())?, Vec::new());
     T::get_column_reader(group.get_column_reader(at)?).ok_or_else(wrong)?.read_records(
