@@ -108,6 +108,7 @@ pub(super) async fn hold(
     };
     let mut asking = Asking { gateway, plan, accepted, candidate, weight };
     let mut deadline = Instant::now() + wait;
+    let mut held_by_others = None;
     if let Some(whole) = asking.weight.whole()? {
         let refused = match asking.reserve(whole, deadline).await? {
             Ok(held) => return Ok(held),
@@ -116,13 +117,15 @@ pub(super) async fn hold(
         if !asking.weight.is_estimated() {
             return asking.wait(refused, others).await;
         }
+        held_by_others = Some(refused).filter(No::may_pass);
     }
     let looking = Instant::now();
     asking.weight.look_closer().await?;
     deadline += looking.elapsed(); // Nobody waited for a budget meanwhile.
     match asking.try_all(others, deadline).await? {
         Ok(held) => Ok(held),
-        Err(no) => asking.wait(no, others).await,
+        // That no time was left for a second question says less than the answer to the first.
+        Err(no) => asking.wait(held_by_others.filter(|_| no.is_unsure()).unwrap_or(no), others).await,
     }
 }
 

@@ -28,7 +28,11 @@ fn sick(history: &History) -> impl Iterator<Item = String> {
 }
 
 fn of_node(history: &History, node: usize) -> Vec<String> {
-    let strict = |request: &&Request| request.node == node && request.budget == Budget::Scarce;
+    // A region with a quota of its own stays ready when it is cut off, also once its part of one budget is used up.
+    let has_group = history.distance_ms > 0 && (node % 3..history.nodes).step_by(3).count() >= 3;
+    let strict = |one: &&Request| {
+        one.node == node && (one.budget == Budget::Scarce || has_group && one.budget == Budget::Ample)
+    };
     let asked: Vec<&Request> = history.requests.iter().filter(strict).collect();
     let (mut wrong, mut since_ms, mut is_told) = (Vec::new(), None, false);
     for probe in history.probes.iter().filter(|probe| probe.node == node) {

@@ -208,6 +208,7 @@ impl Peers {
             detours: self.detours.clone(),
             complaint: Arc::default(),
             unheard: Arc::clone(&self.unheard),
+            distances: Arc::clone(&self.distances),
             tries: Arc::default(),
         };
         // The name is the certificate's; where it leads to is the dial's business. "http" because tonic adds no TLS.

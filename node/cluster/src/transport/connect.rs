@@ -22,12 +22,13 @@ use tokio_util::either::Either;
 use tonic::codegen::{Service, http::Uri};
 
 use super::detour::Detours;
+use super::distance::Distances;
 use super::lane::Lane;
 use super::tls::Keys;
 use super::verify::explained;
 use crate::identity::NodeName;
 
-/// A node that is there has answered by then. Afterwards others are asked for a way to it, too.
+/// A node that is there has answered by then, and two round trips. Afterwards others are asked for a way to it, too.
 const HEAD_START: Duration = Duration::from_millis(300);
 
 /// A node that gossip does not hear, and that was dialled in vain for so long, is dialled so often.
@@ -66,6 +67,7 @@ pub(super) struct Dial {
     pub(super) detours: Option<Arc<Detours>>,
     /// What was complained about last: a node that is away is logged once, not ten times a second.
     pub(super) complaint: Arc<Mutex<Option<String>>>,
+    pub(super) distances: Arc<Distances>,
     pub(super) unheard: Unheard,
     pub(super) tries: Arc<Mutex<Tries>>,
 }
@@ -123,7 +125,7 @@ impl Dial {
     /// Directly, or through another member where that takes too long or fails.
     async fn reach_node(&self) -> Result<TlsStream<Way>, DialError> {
         let mut directly = pin!(self.directly());
-        match timeout(HEAD_START, &mut directly).await {
+        match timeout(HEAD_START + 2 * self.distances.farthest(), &mut directly).await {
             Ok(Ok(connection)) => Ok(connection),
             Ok(Err(error)) => self.around().await.ok_or(error),
             Err(_late) => match select(directly, pin!(self.around())).await {
