@@ -1,12 +1,9 @@
 //! Threads for work that may take long.
 
-use std::cell::Cell;
 use std::time::{Duration, Instant};
 
 /// Requests get about nine tenths of a core that both want.
 const NICER_BY: i32 = 10;
-/// Others who keep a core for so long have no pauses.
-const BUSY: Duration = Duration::from_millis(3);
 /// After failures, the pause doubles up to this.
 const LONGEST_PAUSE: Duration = Duration::from_secs(8);
 const LOG_EVERY: Duration = Duration::from_mins(1);
@@ -46,18 +43,4 @@ pub(crate) fn gently<T: Send>(work: impl FnOnce() -> Result<T, String> + Send) -
         let thread = thread.map_err(|error| format!("no thread: {error}"))?;
         thread.join().map_err(|_panic| "work on a volume broke off; the node's log says why".to_owned())?
     })
-}
-
-/// Lets a request have this core, if one waits for it: a low priority alone makes it wait for the end of a time slice. Not after
-/// the core was gone for long, since then there is always somebody, and the work would never end.
-pub(crate) fn give_way() {
-    thread_local!(static NOT_BEFORE: Cell<Instant> = Cell::new(Instant::now()));
-    let now = Instant::now();
-    if NOT_BEFORE.get() <= now {
-        std::thread::yield_now();
-        let gone = now.elapsed();
-        if gone > BUSY {
-            NOT_BEFORE.set(now + 10 * gone);
-        }
-    }
 }

@@ -44,9 +44,10 @@ def call_ms(node: Node) -> float:
 
 
 def latency(node: Node) -> None:
-    """In turns, so that both meet the same noise."""
+    """In turns, so that all meet the same noise. The loop shows what any busy core costs on this machine."""
     beside: list[float] = []
     alone: list[float] = []
+    control: list[float] = []
     with ThreadPoolExecutor() as pool:
         while len(beside) < 6000:
             query = pool.submit(get, f"{node.admin}/v1/ledger?{QUERIES[4]}")
@@ -54,7 +55,10 @@ def latency(node: Node) -> None:
                 beside.append(call_ms(node))
             query.result()
             alone += [call_ms(node) for _ in range(len(beside) - len(alone))]
-    for name, times in [("alone", alone), ("beside a query", beside)]:
+            spinner = start("spinner", ["chrt", "--idle", "0", "sh", "-c", "while :; do :; done"])
+            control += [call_ms(node) for _ in range(len(beside) - len(control))]
+            spinner.kill()
+    for name, times in [("alone", alone), ("beside a query", beside), ("beside a loop at idle priority", control)]:
         cuts = statistics.quantiles(times, n=100)
         print(f"requests {name}: p50 {cuts[49]:.1f} ms, p99 {cuts[98]:.1f} ms")
 

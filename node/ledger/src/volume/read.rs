@@ -14,7 +14,6 @@ use super::{FIGURES, HOUR_MS, START, UNTIL};
 use crate::figures::NAMES;
 use crate::query::sums::Sums;
 use crate::query::{Filter, MOST_LINES, Query};
-use crate::threads::give_way;
 
 /// The lines of so many rows fit a cache.
 const STAGED_ROWS: usize = 512;
@@ -117,7 +116,6 @@ fn add(group: &dyn RowGroupReader, mut rows: Vec<usize>, query: &Query, sums: &m
         });
         let staged: Vec<usize> = staged.collect();
         lines.extend(staged.into_iter().zip(sums.place()));
-        give_way();
     }
     let zero = &0_i64.to_le_bytes()[..];
     let figures = (0..NAMES.len()).filter(|at| {
@@ -136,7 +134,6 @@ fn text(value: &ByteArray) -> &str {
 
 /// One for each row of the group.
 fn values<T: DataType>(group: &dyn RowGroupReader, at: usize) -> Result<Vec<T::T>> {
-    give_way();
     let wrong = || ParquetError::General(format!("column {at} is not that of a volume"));
     let (rows, mut values) = (usize::try_from(group.metadata().num_rows())?, Vec::new());
     T::get_column_reader(group.get_column_reader(at)?).ok_or_else(wrong)?.read_records(
