@@ -146,6 +146,7 @@ pub(super) async fn follow_addresses(
         known.remove(&here);
         peers.unheard(known.keys().copied().filter(|node| !view.borrow().contains_key(node)).collect());
         peers.seen_at(known);
+        peers.seen_nearby(neighbours(&view.borrow(), here));
         let over = tokio::select! {
             seen = view.changed() => seen.is_err(),
             said = changes.changed() => said.is_err(),
@@ -154,6 +155,14 @@ pub(super) async fn follow_addresses(
             return;
         }
     }
+}
+
+fn neighbours(view: &View, here: u64) -> Vec<u64> {
+    let region = view.get(&here).map(|own| &own.about.member.region);
+    view.iter()
+        .filter(|(_, peer)| peer.applied > 0 && Some(&peer.about.member.region) == region)
+        .map(|(node, _)| *node)
+        .collect()
 }
 
 fn address((node, peer): (&u64, &crate::gossip::view::Peer)) -> (u64, String) {

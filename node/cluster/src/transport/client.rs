@@ -47,6 +47,7 @@ pub struct Peers {
 struct Channels {
     open: BTreeMap<(u64, Lane), (String, Channel)>,
     seen_at: BTreeMap<u64, String>,
+    neighbours: Vec<u64>,
 }
 
 impl Peers {
@@ -77,6 +78,16 @@ impl Peers {
     /// Whom gossip does not hear. Those are dialled seldom, once that has failed for a while.
     pub fn unheard(&self, nodes: BTreeSet<u64>) {
         *self.unheard.lock().unwrap_or_else(PoisonError::into_inner) = nodes;
+    }
+
+    /// Whom gossip hears in this node's region, with a state of their own.
+    pub fn seen_nearby(&self, nodes: Vec<u64>) {
+        self.lock().neighbours = nodes;
+    }
+
+    /// Those. A group's nodes are all near, and few have its state.
+    pub fn neighbours(&self) -> Vec<u64> {
+        if self.group.is_some() { Vec::new() } else { self.lock().neighbours.clone() }
     }
 
     /// How far the voters are.

@@ -6,6 +6,7 @@
 //!
 //! Any node's snapshot will do, since all of it is committed. A new leader finds the transfer under way.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -27,6 +28,8 @@ use crate::transport::{CallError, Handlers, Lane, Method, Refusal, Target};
 
 /// A follower says after so long that it is not done.
 const NOT_YET: Duration = Duration::from_secs(2);
+/// A new node has heard of its neighbours within this time.
+const GOSSIP: Duration = Duration::from_secs(2);
 /// So many nodes of the region are tried before the leader.
 const MOST_NEAR: usize = 3;
 
@@ -97,7 +100,12 @@ impl Taker {
 
     async fn take(self: Arc<Self>, offer: Offer) {
         let Served { raft, shelf, peers, region, .. } = &self.served;
-        for source in sources(&offer, peers.here(), region) {
+        if offer.meta.last_membership.nodes().any(|(_, member)| member.region != *region)
+            && peers.neighbours().is_empty()
+        {
+            tokio::time::sleep(GOSSIP).await;
+        }
+        for source in sources(&offer, (peers.here(), region), &peers.neighbours()) {
             let (meta, snapshot) = match fetch::from(peers, &source, &offer, shelf).await {
                 Ok(fetched) => fetched,
                 Err(error) => {
@@ -121,12 +129,13 @@ impl Taker {
     }
 }
 
-/// Whom to ask, in order.
-fn sources(offer: &Offer, here: u64, region: &str) -> Vec<Target> {
+/// Whom to ask, in order. Neighbours that are `heard` may have joined after the snapshot was written.
+fn sources(offer: &Offer, (here, region): (u64, &str), heard: &[u64]) -> Vec<Target> {
     let (members, leader) = (&offer.meta.last_membership, offer.vote.leader_id().voted_for);
-    let near = || members.nodes().filter(|(_, member)| member.region == region).map(|(node, _)| *node);
-    let is_far = near().all(|node| node != leader);
-    let first = near().filter(|node| is_far && *node != here).sample(&mut rand::rng(), MOST_NEAR);
+    let known = members.nodes().filter(|(_, member)| member.region == region).map(|(node, _)| *node);
+    let near: BTreeSet<u64> = known.chain(heard.iter().copied()).collect();
+    let is_far = !near.contains(&leader);
+    let first = near.into_iter().filter(|node| is_far && *node != here).sample(&mut rand::rng(), MOST_NEAR);
     let target = |node| {
         // Where the snapshot does not know it, gossip does.
         let address = members.get_node(&node).map(|member| member.address.clone()).unwrap_or_default();
@@ -153,8 +162,9 @@ mod tests {
             SnapshotHead { last_membership: Memberships::new(None, members), ..SnapshotHead::default() };
         let offer = Offer { vote: Vote::new_committed(7, 1), meta };
         for (here, region, asked) in [(4, "us", vec![3, 1]), (5, "eu", vec![1]), (5, "ap", vec![1])] {
-            let found: Vec<u64> = sources(&offer, here, region).iter().map(|one| one.node).collect();
+            let found: Vec<u64> = sources(&offer, (here, region), &[]).iter().map(|one| one.node).collect();
             assert_eq!(found, asked, "{region}");
         }
+        assert_eq!(sources(&offer, (6, "ap"), &[5])[0].node, 5, "one that the snapshot does not know");
     }
 }
