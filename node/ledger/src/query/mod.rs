@@ -28,6 +28,10 @@ const PIECE_ROWS: usize = 2_000;
 pub(crate) const MOST_LINES: usize = 2_010_000;
 /// So is one that takes longer.
 pub const LONGEST: Duration = Duration::from_mins(5);
+const TOO_LARGE: &str =
+    "the query has over 2 million lines or takes over 5 minutes: ask for a shorter time, or group by less";
+/// So many top groups are looked up one by one, where that is needed.
+const FEW_GROUPS: usize = 50;
 
 /// What is asked.
 #[derive(Clone, Debug)]
@@ -85,6 +89,35 @@ impl Default for Query {
 impl Query {
     /// Answers it from this node's replica and folder.
     pub fn run(&self, archiver: &Archiver) -> Result<Found, Unanswered> {
+        match self.at_once(archiver) {
+            Err(Unanswered::TooLarge(_))
+                if self.period.is_some() && self.top.is_some_and(|top| top <= FEW_GROUPS) =>
+            {
+                self.group_by_group(archiver)
+            }
+            found => found,
+        }
+    }
+
+    /// The top groups of the whole time first, then the periods of each: all users' days would be too many lines.
+    fn group_by_group(&self, archiver: &Archiver) -> Result<Found, Unanswered> {
+        let (begun, mut found) = (Instant::now(), Self { period: None, ..self.clone() }.at_once(archiver)?);
+        for group in std::mem::take(&mut found.lines) {
+            if begun.elapsed() > LONGEST {
+                return Err(Unanswered::TooLarge(TOO_LARGE.to_owned()));
+            }
+            let mut query = Self { top: None, ..self.clone() };
+            let named = self.group_by.iter().cloned().zip(group.values());
+            query.filters.extend(named.map(|(field, value)| Filter { field, pattern: value.to_owned() }));
+            let Found { lines, is_coarse, .. } = query.at_once(archiver)?;
+            // As a pattern, a value may stand for others too.
+            found.lines.extend(lines.into_iter().filter(|line| line.values().eq(group.values())));
+            found.is_coarse |= is_coarse;
+        }
+        Ok(found)
+    }
+
+    fn at_once(&self, archiver: &Archiver) -> Result<Found, Unanswered> {
         let setup = &archiver.setup;
         let consumers = (setup.consumers)().unwrap_or_default();
         let (mut sums, Archive { volumes, closing }) = loop {
@@ -128,7 +161,7 @@ impl Query {
         let begun = Instant::now();
         let check = |sums: &Sums<'_>| {
             if sums.count() > MOST_LINES || begun.elapsed() > LONGEST {
-                return Err(Unanswered::TooLarge("the query has over 2 million lines or takes over 5 minutes: ask for a shorter time, or group by less".to_owned()));
+                return Err(Unanswered::TooLarge(TOO_LARGE.to_owned()));
             }
             Ok(())
         };
