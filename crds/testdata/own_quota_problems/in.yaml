@@ -176,3 +176,18 @@ apiVersion: tollgate.dev/v1alpha1
 kind: Budget
 metadata: {name: day-of-week}
 spec: {unit: requests, limit: 1, window: {every: week, day: 3}}
+---
+apiVersion: tollgate.dev/v1alpha1
+kind: Budget
+metadata: {name: over-reserved}
+spec: {unit: requests, limit: 10k, window: {every: day}, reserved: {eu: 6k, us: 4001}}
+---
+apiVersion: tollgate.dev/v1alpha1
+kind: Budget
+metadata: {name: reserved-rate}
+spec: {unit: requests, limit: 10k, window: {rolling: 1m}, reserved: {eu: 1}}
+---
+apiVersion: tollgate.dev/v1alpha1
+kind: Budget
+metadata: {name: wholly-reserved}
+spec: {unit: requests, limit: 10k, window: {every: day}, reserved: {eu: 6k, us: 4000}}

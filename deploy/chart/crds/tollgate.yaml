@@ -5761,6 +5761,15 @@ spec:
                 maxItems: 8
                 type: array
                 x-kubernetes-list-type: set
+              reserved:
+                additionalProperties:
+                  x-kubernetes-int-or-string: true
+                  x-kubernetes-validations:
+                  - message: "must be a whole number that is not negative, or a text"
+                    rule: "string(self) != '' && !string(self).startsWith('-')"
+                description: "How much of each bucket only one region's nodes may spend, by the name of their --region. Written as the limit is, and together no more than it. Not for rolling windows."
+                maxProperties: 64
+                type: object
               unit:
                 description: "What is counted: requests, inputTokens, outputTokens, totalTokens, cachedInputTokens, reasoningTokens, cost, or {cel: expression} over the variables that an AIGatewayRoute's llmRequestCosts have."
                 x-kubernetes-preserve-unknown-fields: true

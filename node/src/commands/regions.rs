@@ -56,6 +56,9 @@ fn listed(regions: &Value) -> String {
                 if s < 120 { format!("up to {s} s") } else { format!("up to {} min", s / 60) }
             })
             .into();
+        if region["nodes"] == 0 {
+            region["alone"] = Value::Null;
+        }
         region["loss"] =
             if region["may_be_lost"] == true { "the rest goes on" } else { "no majority" }.into();
         region["holds"] = amounts(&region["holds"], MOST_NAMED).into();

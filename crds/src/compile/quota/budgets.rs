@@ -150,8 +150,11 @@ fn read(
 fn read_reserved(written: &BTreeMap<String, AmountText>, budget: &Budget) -> Result<Reserved, Wrong> {
     let (mut reserved, mut left) = (Reserved::new(), budget.limit);
     for (region, text) in written {
-        let wrong =
-            |expected: &str| Wrong { field: "reserved", value: shown(region), expected: expected.to_owned() };
+        let wrong = |expected: &str| Wrong {
+            field: "reserved",
+            value: shown(&format!("{region}: {}", &**text)),
+            expected: expected.to_owned(),
+        };
         if matches!(budget.window, Window::Rolling(_)) {
             return Err(wrong("no reserves of a rolling window: use every: second or minute"));
         }
