@@ -16,7 +16,7 @@ QUERIES = [
     "group_by=user&top=10&since=yesterday",
     "group_by=user&top=10",
     "group_by=user,model,month&team=team-7&top=1000",
-    "group_by=user,day&top=8&since=30d",
+    "group_by=user,day&top=15&since=30d",
 ]
 
 

@@ -163,6 +163,34 @@ fn an_overrun_is_covered_only_as_far_as_the_world_has_room() {
 }
 
 #[test]
+fn a_larger_advance_is_not_for_a_bucket_whose_end_is_on_its_way() {
+    let mut bench = Bench::new(Window::Lifetime);
+    let ap = bench.found(0).unwrap();
+    bench.spend(ap, "alice", 0, &[]);
+    for _claimed_and_closed in 0..2 {
+        bench.up(ap.ledger);
+        bench.pass(1_000);
+        bench.down(ap.ledger);
+    }
+    assert_eq!(bench.spend(bench.direct[1], "alice", LIMIT - ADVANCE, &[]), Granted);
+    bench.reserve([300, 0, 0]);
+    bench.down(ap.ledger);
+    assert_ne!(bench.spend(ap, "alice", ADVANCE + 1, &[]), Granted);
+    assert_eq!(bench.spend(ap, "bob", 300, &[]), Granted);
+}
+
+#[test]
+fn a_new_mandate_is_not_for_what_was_spent_without_it() {
+    let mut bench = Bench::new(minutes());
+    let ap = bench.found(0).unwrap();
+    bench.pass(2 * MANDATE_MS);
+    assert_eq!(bench.spend(bench.direct[1], "alice", LIMIT, &[]), Granted);
+    bench.talk(&[ap], 2);
+    assert_ne!(bench.spend(ap, "alice", 1, &[]), Granted);
+    assert_eq!(bench.spend(ap, "bob", 1, &[]), Granted);
+}
+
+#[test]
 fn a_group_forgets_idle_users() {
     let (mut bench, all @ [ap, ..]) = three(Window::Lifetime);
     assert_eq!(bench.spend(ap, "alice", 10, &[]), Granted);
