@@ -86,6 +86,7 @@ async fn windows_are_refused_when_they_are_applied() {
         ("{every: year, month: 4, day: 6, hour: 0}",    None),
         ("{every: day, hour: 23, timeZone: Asia/Tokyo}", None),
         ("{rolling: 1h, burst: 10k}",                   None),
+        ("{every: day}, reserved: {eu: 2, us: '1'}",    None),
         ("{every: day, day: 3}",                        Some("day is one of the week with every: week")),
         ("{every: month, day: Monday}",                 Some("day is one of the week with every: week")),
         ("{every: month, day: 32}",                     Some("must be a day of the month from 1 to 31")),

@@ -31,7 +31,8 @@ pub struct BudgetSpec {
     /// How much of each bucket only one region's nodes may spend, by the name of their --region. Written as the limit is, and
     /// together no more than it. Not for rolling windows.
     #[serde(default)]
-    #[schemars(extend("maxProperties" = 64))]
+    // Without an amount's rule: an API server finds it too costly for so many.
+    #[schemars(extend("maxProperties" = 64, "additionalProperties" = {"x-kubernetes-int-or-string": true}))]
     pub(crate) reserved: BTreeMap<String, AmountText>,
     /// How exactly it is kept: strict, shadow, or {bounded: {perNode: amount}}.
     #[serde(default)]

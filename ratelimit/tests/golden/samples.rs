@@ -9,6 +9,7 @@ use tollgate_ratelimit::ledger::outcome::{
     Answer, BatchVerdict, Field, ItemAnswer, LeaseRecord, LeaseState, Nudge, Outcome, Rejected, Unfinished,
     Verdict, Why,
 };
+use tollgate_ratelimit::ledger::regions::RegionCommand;
 use tollgate_ratelimit::ledger::rows::Change;
 use tollgate_ratelimit::time::{Span, Timestamp};
 use tollgate_ratelimit::unit::Unit;
@@ -149,6 +150,7 @@ pub(super) fn commands() -> Vec<Command> {
         Command::ForgetNode { node: NodeId(2) },
         Command::Adjust(Box::new(adjustment)),
         Command::Tick,
+        RegionCommand::Close { group: SessionId(3) }.into(),
     ]
 }
 
@@ -216,6 +218,7 @@ pub(super) fn verdicts() -> Vec<Verdict> {
         Verdict::Exhausted { until: Timestamp(1_730_415_600_000) },
         Verdict::TooLarge { limit: 500 },
         Verdict::NotKept,
+        Verdict::Unreachable,
     ]
 }
 
