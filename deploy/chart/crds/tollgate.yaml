@@ -5764,9 +5764,6 @@ spec:
               reserved:
                 additionalProperties:
                   x-kubernetes-int-or-string: true
-                  x-kubernetes-validations:
-                  - message: "must be a whole number that is not negative, or a text"
-                    rule: "string(self) != '' && !string(self).startsWith('-')"
                 description: "How much of each bucket only one region's nodes may spend, by the name of their --region. Written as the limit is, and together no more than it. Not for rolling windows."
                 maxProperties: 64
                 type: object
