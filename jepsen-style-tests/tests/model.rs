@@ -1,5 +1,5 @@
 //! The model check: every state of some small worlds is searched for a broken promise. Larger worlds take minutes each:
-//! `cargo test -p tollgate-jepsen --test model -- --ignored --nocapture`.
+//! `cargo test -p tollgate-jepsen --test integration model:: -- --ignored --nocapture`.
 
 use tollgate_jepsen::model::search::{Kind, exhaust};
 use tollgate_jepsen::model::{Scope, scopes};

@@ -1,9 +1,7 @@
 //! Real nodes in CI: each kind of fault once, and each planted bug caught. Promises of how soon something happens are printed and not
 //! asserted here, since a busy machine breaks them by itself; the command asserts them too.
 
-#[expect(dead_code, reason = "it is shared with the node's tests")]
-#[path = "../../node/tests/support/skip.rs"]
-mod skip;
+use tollgate_harness::skip;
 
 use std::path::Path;
 use std::process::Command;

@@ -4,24 +4,17 @@
 //!
 //! Their own model would not know the simulated provider from a real one: it refuses what the real ones refuse.
 
-#![expect(clippy::unwrap_used, reason = "what can't be unwrapped fails the test")]
-
-#[expect(dead_code, reason = "no test file uses all of it")]
-mod rust;
-#[expect(dead_code, reason = "no test file uses all of it")]
-mod support;
-
 use std::process::Command;
 use std::time::Duration;
 
 use serde_json::Value;
 use tempfile::TempDir;
 
-use rust::manifest::{GATEWAY, KeyOf, anthropic, backend, key, openai, route, rule};
-use rust::{Gateway, Simulator};
-use support::install::finish;
-use support::npm::{CLAUDE_CODE, CODEX, NPM, Packages};
-use support::skip::skip;
+use tollgate_harness::install::finish;
+use tollgate_harness::manifest::{GATEWAY, KeyOf, anthropic, backend, key, openai, route, rule};
+use tollgate_harness::npm::{CLAUDE_CODE, CODEX, NPM, Packages};
+use tollgate_harness::skip::skip;
+use tollgate_harness::{Gateway, Simulator};
 
 const TURN: Duration = Duration::from_mins(2);
 

@@ -3,21 +3,16 @@
 //!
 //! Every recorded request is put to two consumers, one under strict budgets of every unit that have plenty, one without any.
 
-#![expect(clippy::unwrap_used, reason = "what can't be unwrapped fails the test")]
-
-#[path = "ample_budgets/recorded.rs"]
 mod recorded;
-#[expect(dead_code, reason = "no test file uses all of it")]
-mod rust;
 
 use std::fmt::Write as _;
 
 use serde_json::Value;
 
 use recorded::TO;
-use rust::manifest::route;
-use rust::schemas::{Bed, bed};
-use rust::{Ask, Gateway, Simulator, until};
+use tollgate_harness::manifest::route;
+use tollgate_harness::schemas::{Bed, bed};
+use tollgate_harness::{Ask, Gateway, Simulator, until};
 
 const CONSUMERS: [&str; 2] = ["free", "covered"];
 const UNITS: [(&str, &str); 8] = [

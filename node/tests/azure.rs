@@ -1,10 +1,5 @@
 //! Azure with tokens of Entra: an application's secret is exchanged, and the token is renewed and never used late.
 
-#![expect(clippy::unwrap_used, reason = "what can't be unwrapped fails the test")]
-
-#[expect(dead_code, reason = "no test file uses all of it")]
-mod rust;
-
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -12,10 +7,10 @@ use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
-use rust::desk::Desk;
-use rust::gateway::Settings;
-use rust::manifest::{GATEWAY, KeyOf, backend, key, route, rule};
-use rust::{Ask, Gateway, Simulator, until};
+use tollgate_harness::desk::Desk;
+use tollgate_harness::gateway::Settings;
+use tollgate_harness::manifest::{GATEWAY, KeyOf, backend, key, route, rule};
+use tollgate_harness::{Ask, Gateway, Simulator, until};
 
 /// Entra's token endpoint for one tenant: gives out `token-1`, `token-2`, …, each for three seconds.
 struct Entra {

@@ -1,10 +1,5 @@
 //! Models at Amazon Bedrock: Converse and Claude in its own words for every kind of client, signed, and the keys that sign.
 
-#![expect(clippy::unwrap_used, reason = "what can't be unwrapped fails the test")]
-
-#[expect(dead_code, reason = "no test file uses all of it")]
-mod rust;
-
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -12,9 +7,9 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
-use rust::gateway::Settings;
-use rust::manifest::{GATEWAY, backend, route, rule};
-use rust::{Answer, Ask, Gateway, Simulator, until};
+use tollgate_harness::gateway::Settings;
+use tollgate_harness::manifest::{GATEWAY, backend, route, rule};
+use tollgate_harness::{Answer, Ask, Gateway, Simulator, until};
 
 const NOVA: &str = "us.amazon.nova-pro-v1:0";
 const CLAUDE: &str = "us.anthropic.claude-sonnet-4-5-20250929-v1:0";
@@ -54,7 +49,7 @@ fn read(answer: &Answer) -> (String, u64) {
     let pieces = if answer.header("content-type").unwrap().starts_with("application/json") {
         vec![answer.json()]
     } else {
-        answer.events().iter().map(rust::client::Event::json).collect()
+        answer.events().iter().map(tollgate_harness::client::Event::json).collect()
     };
     let texts = [
         "/choices/0/message/content",

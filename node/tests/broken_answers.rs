@@ -1,15 +1,10 @@
 //! Answers that break after they began: the client gets its protocol's error event, or a broken connection, and never
 //! what could pass for a whole answer.
 
-#![expect(clippy::unwrap_used, reason = "what can't be unwrapped fails the test")]
-
-#[expect(dead_code, reason = "no test file uses all of it")]
-mod rust;
-
-use rust::canned::{Canned, Then};
-use rust::client::Event;
-use rust::manifest::{GATEWAY, anthropic, openai, route, rule};
-use rust::{Answer, Ask, Gateway, Simulator};
+use tollgate_harness::canned::{Canned, Then};
+use tollgate_harness::client::Event;
+use tollgate_harness::manifest::{GATEWAY, anthropic, openai, route, rule};
+use tollgate_harness::{Answer, Ask, Gateway, Simulator};
 
 struct Bed {
     simulator: Simulator,

@@ -1,15 +1,12 @@
 //! What budgets let through, what they refuse and in which words, and what is booked: against what the provider says that
 //! it produced.
 
-#[expect(dead_code, reason = "no test file uses all of it")]
-mod rust;
-
 use serde_json::Value;
 
-use rust::canned::{Canned, Then};
-use rust::gateway::Settings;
-use rust::manifest::{GATEWAY, anthropic, openai, route, rule};
-use rust::{Answer, Ask, Gateway, Simulator, until};
+use tollgate_harness::canned::{Canned, Then};
+use tollgate_harness::gateway::Settings;
+use tollgate_harness::manifest::{GATEWAY, anthropic, openai, route, rule};
+use tollgate_harness::{Answer, Ask, Gateway, Simulator, until};
 
 const WAIT: &str = "3000";
 

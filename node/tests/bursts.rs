@@ -1,15 +1,10 @@
 //! Streams that come in bursts: passed on in few writes, whole and in order; and nothing is held back for it.
 
-#![expect(clippy::unwrap_used, reason = "what can't be unwrapped fails the test")]
-
-#[expect(dead_code, reason = "no test file uses all of it")]
-mod rust;
-
 use std::fmt::Write as _;
 
-use rust::canned::{Canned, Then};
-use rust::manifest::{GATEWAY, openai, route, rule};
-use rust::{Ask, Gateway};
+use tollgate_harness::canned::{Canned, Then};
+use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
+use tollgate_harness::{Ask, Gateway};
 
 const EVENTS: usize = 200;
 

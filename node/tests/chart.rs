@@ -1,13 +1,6 @@
 //! The Helm chart: its definitions are the program's, what it renders passes an API server, its role asks for what is followed
 //! and nothing else; and nodes that are started as it starts them become one cluster, and stay one.
 
-#![expect(clippy::unwrap_used, reason = "what can't be unwrapped fails the test")]
-
-#[expect(dead_code, reason = "no test file uses all of it")]
-mod rust;
-#[expect(dead_code, reason = "no test file uses all of it")]
-mod support;
-
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, TcpListener};
 use std::path::PathBuf;
@@ -23,11 +16,11 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use rust::gateway::Settings;
-use rust::kubernetes::{Kubernetes, NEEDS};
-use rust::{Gateway, Process, until};
-use support::python::{Script, Venv};
-use support::skip::{PYTHON, skip};
+use tollgate_harness::gateway::Settings;
+use tollgate_harness::kubernetes::{Kubernetes, NEEDS};
+use tollgate_harness::python::{Script, Venv};
+use tollgate_harness::skip::{PYTHON, skip};
+use tollgate_harness::{Gateway, Process, until};
 
 /// What an API server alone does not have: controllers and operators bring them, or they are of groups that it leaves out.
 const NOT_THERE: &str = "no matches for kind";

@@ -9,19 +9,16 @@
 //! ```
 //!
 //! Each test has a gateway, a simulator and a virtual environment of its own. Run one case alone with
-//! `TEST_CASES=word cargo test --test clients`.
-
-#[expect(dead_code, reason = "no test file uses all of it")]
-mod support;
+//! `TEST_CASES=word cargo test --test integration clients::`.
 
 use std::fs;
 use std::process::Command;
 use std::time::Duration;
 
-use support::child::{Server, gateway};
-use support::manifest::{Backend, Key, Manifest};
-use support::python::{Script, Venv};
-use support::skip::{PYTHON, say_skipped, skip};
+use tollgate_harness::child::{Server, gateway};
+use tollgate_harness::manifest_builder::{Backend, Key, Manifest};
+use tollgate_harness::python::{Script, Venv};
+use tollgate_harness::skip::{PYTHON, say_skipped, skip};
 
 /// What the gateway's backends hold; `python/testbed.py` has it too.
 const BACKEND_KEY: &str = "backend-key-of-the-gateway";

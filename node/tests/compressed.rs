@@ -1,21 +1,16 @@
 //! Upstreams that compress their answers though they were asked not to: what they said is read, metered and translated as if
 //! they had not, and leaves as it comes.
 
-#![expect(clippy::unwrap_used, reason = "what can't be unwrapped fails the test")]
-
-#[expect(dead_code, reason = "no test file uses all of it")]
-mod rust;
-
 use std::io::Write;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use rust::canned::{Canned, Then};
-use rust::manifest::{GATEWAY, openai, route, rule};
-use rust::{Ask, Gateway};
 use serde_json::json;
+use tollgate_harness::canned::{Canned, Then};
+use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
+use tollgate_harness::{Ask, Gateway};
 
 const WHOLE: &str = r#"{"id":"c","object":"chat.completion","created":1,"model":"m","choices":[{"index":0,"message":{"role":"assistant","content":"two words"},"finish_reason":"stop"}],"usage":{"prompt_tokens":11,"completion_tokens":2,"total_tokens":13}}"#;
 /// Each is flushed before the next begins.

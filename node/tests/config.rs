@@ -1,10 +1,5 @@
 //! Configuration as people handle it: checked, started with, edited while it serves, broken and repaired.
 
-#![expect(clippy::unwrap_used, reason = "what can't be unwrapped fails the test")]
-
-#[expect(dead_code, reason = "no test file uses all of it")]
-mod rust;
-
 use std::fs;
 use std::io::Write as _;
 use std::path::Path;
@@ -14,9 +9,9 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use rust::gateway::Settings;
-use rust::manifest::{GATEWAY, openai, route, rule};
-use rust::{Ask, Gateway, Process, Simulator, until};
+use tollgate_harness::gateway::Settings;
+use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
+use tollgate_harness::{Ask, Gateway, Process, Simulator, until};
 
 type Words<'a> = &'a [&'a str];
 type Variables<'a> = &'a [(&'a str, &'a str)];
@@ -184,7 +179,7 @@ async fn the_admin_api_asks_for_its_token_wherever_one_is_set() {
         );
         process.announced("clients on ").await; // Until then it is not ready.
         let url = process.announced("admin on ").await.replace("0.0.0.0", "127.0.0.1");
-        let admin = rust::Client::new(&url);
+        let admin = tollgate_harness::Client::new(&url);
         let with = |token: &str| Ask::get("/v1/status").header("authorization", &format!("Bearer {token}"));
         admin.send(&Ask::get("/v1/status")).await.expect(401);
         admin.send(&Ask::get("/metrics")).await.expect(401);

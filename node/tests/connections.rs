@@ -1,9 +1,6 @@
 //! Clients that take up a connection and give nothing for it: those that ask nothing, those that vanished, and those
 //! that do not take their answer. None of them is kept for ever, and none of them keeps an upstream busy.
 
-#[expect(dead_code, reason = "no test file uses all of it")]
-mod rust;
-
 use std::time::{Duration, Instant};
 
 use http::Request;
@@ -16,9 +13,9 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
-use rust::gateway::Settings;
-use rust::manifest::{GATEWAY, anthropic, openai, route, rule};
-use rust::{Ask, Gateway, PATIENCE, Simulator, until};
+use tollgate_harness::gateway::Settings;
+use tollgate_harness::manifest::{GATEWAY, anthropic, openai, route, rule};
+use tollgate_harness::{Ask, Gateway, PATIENCE, Simulator, until};
 
 /// A gateway that loses patience after so many seconds.
 async fn bed(patience: &str) -> (Gateway, Simulator) {

@@ -1,21 +1,18 @@
 //! Who calls: keys of Consumers and of SecurityPolicies, in every place where clients put them. And that a key that was
 //! presented to us is seen by nobody behind us, nor by a reader of logs.
 
-#[expect(dead_code, reason = "no test file uses all of it")]
-mod rust;
-
 use std::fs;
 
 use serde_json::{Value, json};
 
 use tokio::task::JoinSet;
 
-use rust::canned::{Canned, Then};
-use rust::cluster::Cluster;
-use rust::gateway::Settings;
-use rust::manifest::{GATEWAY, openai, route, rule};
-use rust::tokens::{key_pair, keys, token};
-use rust::{Answer, Ask, Gateway, Process, Simulator, until};
+use tollgate_harness::canned::{Canned, Then};
+use tollgate_harness::cluster::Cluster;
+use tollgate_harness::gateway::Settings;
+use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
+use tollgate_harness::tokens::{key_pair, keys, token};
+use tollgate_harness::{Answer, Ask, Gateway, Process, Simulator, until};
 
 /// Alice by a Secret, a service by the hash of `abc` and by a key that is over.
 const CONSUMERS: &str = "---

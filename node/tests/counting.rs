@@ -1,13 +1,10 @@
 //! Counting tokens for every kind of client with backends of every schema: by the provider's own call where it has one, else
 //! here, which the answer says. Nothing of it is charged.
 
-#[expect(dead_code, reason = "no test file uses all of it")]
-mod rust;
-
 use serde_json::json;
 
-use rust::schemas::{Bed, bed};
-use rust::{Answer, Ask};
+use tollgate_harness::schemas::{Bed, bed};
+use tollgate_harness::{Answer, Ask};
 
 const QUESTION: &str = "How much is the fish?";
 /// The question's own tokens, by the simulator's count and, as it happens, by OpenAI's.

@@ -1,22 +1,17 @@
 //! Each Gateway and listener is a door of its own: what hangs at one is not to be had at another, by whatever port, host or
 //! protocol a client comes, and whatever else changes.
 
-#![expect(clippy::unwrap_used, reason = "what can't be unwrapped fails the test")]
-
-#[expect(dead_code, reason = "no test file uses all of it")]
-mod rust;
-
 use std::fs;
 use std::net::TcpListener;
 
 use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;
 
-use rust::client::open_over;
-use rust::gateway::Settings;
-use rust::manifest::{openai, rule};
-use rust::tls::{Authority, Identity, indented};
-use rust::{Ask, Client, Gateway, Simulator, until};
+use tollgate_harness::client::open_over;
+use tollgate_harness::gateway::Settings;
+use tollgate_harness::manifest::{openai, rule};
+use tollgate_harness::tls::{Authority, Identity, indented};
+use tollgate_harness::{Ask, Client, Gateway, Simulator, until};
 
 const CLASS: &str = "apiVersion: gateway.networking.k8s.io/v1\nkind: GatewayClass\nmetadata: {name: tollgate}\n\
                      spec: {controllerName: tollgate.dev/gateway}\n";
@@ -69,7 +64,7 @@ async fn answered(client: Client, host: &str, key: &str) -> String {
     told(&answer)
 }
 
-fn told(answer: &rust::Answer) -> String {
+fn told(answer: &tollgate_harness::Answer) -> String {
     if answer.status == 200 {
         answer.json()["model"].as_str().unwrap().to_owned()
     } else {

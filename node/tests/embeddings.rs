@@ -1,17 +1,12 @@
 //! `POST /v1/embeddings` with backends of every schema that makes some: the same vectors, in the form that was asked for,
 //! and the provider's own count in the ledger.
 
-#![expect(clippy::unwrap_used, reason = "what can't be unwrapped fails the test")]
-
-#[expect(dead_code, reason = "no test file uses all of it")]
-mod rust;
-
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD as BASE64;
 use serde_json::{Value, json};
 
-use rust::schemas::{Bed, bed};
-use rust::{Answer, Ask};
+use tollgate_harness::schemas::{Bed, bed};
+use tollgate_harness::{Answer, Ask};
 
 const TEXTS: [&str; 2] = ["How much is the fish?", "Six"];
 /// By the simulator's count.
@@ -158,7 +153,7 @@ async fn where_a_part_fails_the_batch_goes_elsewhere_and_what_was_spent_is_booke
     assert!(simulator.last_request().await["path"].as_str().unwrap().ends_with(":predict"));
     let counted = simulator.model(TITAN).await["input_tokens"].as_u64();
     assert!(counted > Some(30), "the first backend was asked, too");
-    rust::until("both backends' rows", async || {
+    tollgate_harness::until("both backends' rows", async || {
         let rows = gateway.shown("/v1/ledger").await["rows"].take();
         let sum = rows.as_array()?.iter().map(|row| row["usage"]["input"].as_u64()).sum::<Option<u64>>();
         (sum == counted).then_some(())
@@ -173,11 +168,13 @@ async fn a_strict_budget_covers_the_whole_batch() {
     let all = bed(&[(TITAN, "bedrock")], budget).await;
     let Bed { simulator, gateway, .. } = &all;
     let small = embed(TITAN, many(10));
-    rust::until("the budget to be kept", async || (gateway.send(&small).await.status == 200).then_some(()))
-        .await;
+    tollgate_harness::until("the budget to be kept", async || {
+        (gateway.send(&small).await.status == 200).then_some(())
+    })
+    .await;
     let before = simulator.asked(TITAN).await;
     let large = embed(TITAN, many(400));
     let decided = async || Some(gateway.send(&large).await).filter(|answer| answer.status != 503);
-    rust::until("the cluster's word", decided).await.expect(429);
+    tollgate_harness::until("the cluster's word", decided).await.expect(429);
     assert_eq!(simulator.asked(TITAN).await, before, "not one part was sent");
 }

@@ -1,11 +1,6 @@
 //! Every no that a client can get before its answer begins: status, shape in the client's dialect, ids, and whether its
 //! SDK should try again. What goes wrong after that is in `broken_answers.rs`.
 
-#![expect(clippy::unwrap_used, reason = "what can't be unwrapped fails the test")]
-
-#[expect(dead_code, reason = "no test file uses all of it")]
-mod rust;
-
 use std::time::{Duration, Instant};
 
 use http::Method;
@@ -13,10 +8,10 @@ use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use rust::canned::{Canned, Then};
-use rust::gateway::Settings;
-use rust::manifest::{GATEWAY, anthropic, openai, route, rule};
-use rust::{Answer, Ask, Gateway, Process, Simulator, until};
+use tollgate_harness::canned::{Canned, Then};
+use tollgate_harness::gateway::Settings;
+use tollgate_harness::manifest::{GATEWAY, anthropic, openai, route, rule};
+use tollgate_harness::{Answer, Ask, Gateway, Process, Simulator, until};
 
 const MAX_BODY: usize = 4_096;
 

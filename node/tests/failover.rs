@@ -1,14 +1,11 @@
 //! Who is asked, in which order, how often, and when somebody is left alone: counted where the requests arrive.
 
-#[expect(dead_code, reason = "no test file uses all of it")]
-mod rust;
-
 use std::time::{Duration, Instant};
 
-use rust::canned::{Canned, Then};
-use rust::gateway::Settings;
-use rust::manifest::{GATEWAY, KeyOf, anthropic, backend, key_with, openai, route, rule};
-use rust::{Ask, Gateway, Simulator, until};
+use tollgate_harness::canned::{Canned, Then};
+use tollgate_harness::gateway::Settings;
+use tollgate_harness::manifest::{GATEWAY, KeyOf, anthropic, backend, key_with, openai, route, rule};
+use tollgate_harness::{Ask, Gateway, Simulator, until};
 
 /// A gateway before two providers, told apart by the model that they are asked for.
 struct Bed {

@@ -1,14 +1,11 @@
 //! Strict budgets and providers that write faster than a node can ask for more, or end what they write.
 
-#[expect(dead_code, reason = "no test file uses all of it")]
-mod rust;
-
 use serde_json::Value;
 use tokio::task::JoinSet;
 
-use rust::cluster::Cluster;
-use rust::manifest::{GATEWAY, openai, route, rule};
-use rust::{Ask, Gateway, Simulator, until};
+use tollgate_harness::cluster::Cluster;
+use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
+use tollgate_harness::{Ask, Gateway, Simulator, until};
 
 const MODEL: &str = "gpt-5.1";
 
@@ -67,9 +64,10 @@ async fn no_answer_is_cut_while_more_is_asked_for() {
         sent.spawn(async move { client.send(&Ask::chat(MODEL).streamed()).await.expect(200) });
     }
     let answers = sent.join_all().await;
-    let reason = |answer: &rust::Answer| {
+    let reason = |answer: &tollgate_harness::Answer| {
         let events = answer.events();
-        let chunks = events.iter().filter(|event| event.data != "[DONE]").map(rust::client::Event::json);
+        let chunks =
+            events.iter().filter(|event| event.data != "[DONE]").map(tollgate_harness::client::Event::json);
         chunks.map(|chunk| chunk["choices"][0]["finish_reason"].clone()).find(Value::is_string)
     };
     let cut = answers.iter().filter(|answer| reason(answer) != Some("stop".into())).count();

@@ -1,19 +1,14 @@
 //! Credentials of the clouds for an OpenID provider's tokens: no secret of theirs is kept, what they give is renewed while
 //! requests go on, and nothing is used after its end.
 
-#![expect(clippy::unwrap_used, reason = "what can't be unwrapped fails the test")]
-
-#[expect(dead_code, reason = "no test file uses all of it")]
-mod rust;
-
 use std::time::{Duration, Instant};
 
 use serde_json::json;
 
-use rust::clouds::Clouds;
-use rust::gateway::Settings;
-use rust::manifest::{GATEWAY, backend, route, rule};
-use rust::{Ask, Gateway, Simulator, until};
+use tollgate_harness::clouds::Clouds;
+use tollgate_harness::gateway::Settings;
+use tollgate_harness::manifest::{GATEWAY, backend, route, rule};
+use tollgate_harness::{Ask, Gateway, Simulator, until};
 
 const HOUR: Duration = Duration::from_hours(1);
 

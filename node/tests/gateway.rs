@@ -1,15 +1,12 @@
 //! The way of a good request: which rule and backend it finds, what arrives there, and what comes back.
 
-#![expect(clippy::unwrap_used, reason = "what can't be unwrapped fails the test")]
-
-#[expect(dead_code, reason = "no test file uses all of it")]
-mod rust;
-
 use serde_json::{Value, json};
 
-use rust::canned::{Canned, Then};
-use rust::manifest::{GATEWAY, KeyOf, anthropic, backend, backend_with, key, key_with, openai, route, rule};
-use rust::{Answer, Ask, Gateway, Simulator};
+use tollgate_harness::canned::{Canned, Then};
+use tollgate_harness::manifest::{
+    GATEWAY, KeyOf, anthropic, backend, backend_with, key, key_with, openai, route, rule,
+};
+use tollgate_harness::{Answer, Ask, Gateway, Simulator};
 
 #[tokio::test]
 async fn rules_match_models_and_headers() {

@@ -1,21 +1,16 @@
 //! Models at Google Cloud: Gemini and Claude for every kind of client, Gemini's own clients with every kind of backend, and
 //! the access tokens that it takes.
 
-#![expect(clippy::unwrap_used, reason = "what can't be unwrapped fails the test")]
-
-#[expect(dead_code, reason = "no test file uses all of it")]
-mod rust;
-
 use std::time::Duration;
 
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
-use rust::gateway::Settings;
-use rust::google::{TokenEndpoint, backends};
-use rust::manifest::{GATEWAY, anthropic, openai, route, rule};
-use rust::{Answer, Ask, Gateway, Simulator, until};
+use tollgate_harness::gateway::Settings;
+use tollgate_harness::google::{TokenEndpoint, backends};
+use tollgate_harness::manifest::{GATEWAY, anthropic, openai, route, rule};
+use tollgate_harness::{Answer, Ask, Gateway, Simulator, until};
 
 const GEMINI: &str = "gemini-3-pro-preview";
 const CLAUDE: &str = "claude-sonnet-4-5@20250929";
@@ -59,7 +54,7 @@ fn read(answer: &Answer) -> (String, u64) {
     let pieces = if whole {
         vec![answer.json()]
     } else {
-        answer.events().iter().map(rust::client::Event::json).collect()
+        answer.events().iter().map(tollgate_harness::client::Event::json).collect()
     };
     let mut text = String::new();
     let mut output = 0;

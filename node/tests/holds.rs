@@ -1,18 +1,13 @@
 //! What budgets hold of a request, and what they are charged: a budget is felt only when it binds.
 
-#![expect(clippy::unwrap_used, reason = "what can't be unwrapped fails the test")]
-
-#[expect(dead_code, reason = "no test file uses all of it")]
-mod rust;
-
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
-use rust::manifest::{GATEWAY, openai, route, rule};
-use rust::picky::Picky;
-use rust::{Answer, Ask, Gateway, Simulator, until};
+use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
+use tollgate_harness::picky::Picky;
+use tollgate_harness::{Answer, Ask, Gateway, Simulator, until};
 
 fn budget(name: &str, spec: &str) -> String {
     format!(

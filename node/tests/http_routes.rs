@@ -1,15 +1,12 @@
 //! HTTPRoutes: requests pass as they are, whatever method and body they have, beside the paths of models; and no door stands open
 //! beside a guarded one.
 
-#[expect(dead_code, reason = "no test file uses all of it")]
-mod rust;
-
 use http::Method;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
-use rust::manifest::{GATEWAY, backend, route, rule};
-use rust::{Ask, Gateway, Simulator};
+use tollgate_harness::manifest::{GATEWAY, backend, route, rule};
+use tollgate_harness::{Ask, Gateway, Simulator};
 
 /// An HTTPRoute to an address. `spec` is the inside of its one rule in YAML's flow style.
 fn passed(name: &str, host: &str, (port, spec): (u16, &str)) -> String {

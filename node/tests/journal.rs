@@ -1,17 +1,14 @@
 //! What a node notes before it spends is there after a sudden end, and a node that can't note anything spends nothing.
 
-#[expect(dead_code, reason = "no test file uses all of it")]
-mod rust;
-
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use serde_json::Value;
 use tokio::task::JoinSet;
 
-use rust::cluster::Cluster;
-use rust::manifest::{GATEWAY, openai, route, rule};
-use rust::{Ask, Gateway, Simulator, until};
+use tollgate_harness::cluster::Cluster;
+use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
+use tollgate_harness::{Ask, Gateway, Simulator, until};
 
 const LIMIT: u64 = 20_000_000;
 /// How often a node is killed.
@@ -42,7 +39,7 @@ struct Got {
 }
 
 /// Asks whoever is there, until it is told to stop.
-async fn client(nodes: Arc<std::sync::Mutex<Vec<rust::Client>>>, first: u64, got: Arc<Got>) {
+async fn client(nodes: Arc<std::sync::Mutex<Vec<tollgate_harness::Client>>>, first: u64, got: Arc<Got>) {
     for turn in first.. {
         let node = {
             let nodes = nodes.lock().expect("nobody panics with it");

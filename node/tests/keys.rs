@@ -1,18 +1,13 @@
 //! Several API keys of one backend: all are used alike, and one that is turned away rests while others serve.
 
-#![expect(clippy::unwrap_used, reason = "what can't be unwrapped fails the test")]
-
-#[expect(dead_code, reason = "no test file uses all of it")]
-mod rust;
-
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use serde_json::{Value, json};
 
-use rust::desk::{Desk, chat};
-use rust::manifest::{GATEWAY, backend, openai, route, rule};
-use rust::{Ask, Gateway, Simulator, until};
+use tollgate_harness::desk::{Desk, chat};
+use tollgate_harness::manifest::{GATEWAY, backend, openai, route, rule};
+use tollgate_harness::{Ask, Gateway, Simulator, until};
 
 /// A provider that tells its callers apart by their keys.
 struct Provider {

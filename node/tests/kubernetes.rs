@@ -1,17 +1,9 @@
 //! Manifests applied with kubectl to a real API server: they serve, on every node; what is broken there keeps its last good
 //! version here and says so; what is gone there goes here, however it went.
 
-#![expect(clippy::unwrap_used, reason = "what can't be unwrapped fails the test")]
-
-#[path = "kubernetes/endpoints.rs"]
 mod endpoints;
-#[path = "kubernetes/gateway_api.rs"]
 mod gateway_api;
-#[expect(dead_code, reason = "no test file uses all of it")]
-mod rust;
-#[expect(dead_code, reason = "Python is not needed here")]
-#[path = "support/skip.rs"]
-mod skip;
+use tollgate_harness::skip;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -22,11 +14,11 @@ use serde_json::{Value, json};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use rust::cluster::Cluster;
-use rust::gateway::Settings;
-use rust::kubernetes::{Kubernetes, NEEDS, create};
-use rust::manifest::{GATEWAY, backend, openai, rule};
-use rust::{Ask, Client, Gateway, Simulator, until};
+use tollgate_harness::cluster::Cluster;
+use tollgate_harness::gateway::Settings;
+use tollgate_harness::kubernetes::{Kubernetes, NEEDS, create};
+use tollgate_harness::manifest::{GATEWAY, backend, openai, rule};
+use tollgate_harness::{Ask, Client, Gateway, Simulator, until};
 
 /// An API server, or a reason why the test is skipped, which is told.
 async fn started(test: &str) -> Option<Kubernetes> {
@@ -280,7 +272,7 @@ async fn the_next_leader_follows_on_and_takes_nothing_away_that_is_there() {
 }
 
 /// How long it takes from a word to the API server until every node serves by it. A command of its own, since it takes a
-/// minute: `cargo test -p tollgate --test kubernetes -- --ignored --nocapture`.
+/// minute: `cargo test -p tollgate --test integration kubernetes:: -- --ignored --nocapture`.
 #[tokio::test]
 #[ignore = "prints figures"]
 async fn two_thousand_routes_are_served() {

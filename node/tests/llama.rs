@@ -7,17 +7,14 @@
 //!        └── /metrics ───────────────────────▶┘
 //! ```
 
-#[expect(dead_code, reason = "no test file uses all of it")]
-mod support;
-
 use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use support::child::{Server, gateway};
-use support::manifest::{Backend, Key, Manifest};
-use support::python::{Script, Venv};
-use support::skip::{PYTHON, skip};
+use tollgate_harness::child::{Server, gateway};
+use tollgate_harness::manifest_builder::{Backend, Key, Manifest};
+use tollgate_harness::python::{Script, Venv};
+use tollgate_harness::skip::{PYTHON, skip};
 
 /// A hundred requests and some that are left in the middle: seconds, also on two busy cores.
 const TIMEOUT: Duration = Duration::from_mins(3);

@@ -1,8 +1,6 @@
 //! The README and the manual: each command and each YAML is run as it is printed, page by page, as a reader would. What a page
 //! calls `sh elsewhere` needs what is not here (a cluster of Kubernetes, a container engine, an hour): its options are looked up.
 
-#![expect(clippy::unwrap_used, reason = "what can't be unwrapped fails the test")]
-
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};

@@ -1,23 +1,16 @@
 //! The official conformance suite of MCP through the gateway: whatever passes without it passes with it, at one node, and at three
 //! of which each request meets another.
 
-#![expect(clippy::unwrap_used, reason = "what can't be unwrapped fails the test")]
+use tollgate_harness::conformance;
 
-#[path = "rust/conformance.rs"]
-mod conformance;
-#[expect(dead_code, reason = "no test file uses all of it")]
-mod rust;
-#[expect(dead_code, reason = "no test file uses all of it")]
-mod support;
-
-use conformance::{Report, Scenario, Suite, worse_than};
-use rust::Gateway;
-use rust::cluster::Cluster;
-use rust::manifest::GATEWAY;
-use support::child::Server;
-use support::npm::NPM;
-use support::python::Venv;
-use support::skip::{PYTHON, skip};
+use tollgate_harness::Gateway;
+use tollgate_harness::child::Server;
+use tollgate_harness::cluster::Cluster;
+use tollgate_harness::conformance::{Report, Scenario, Suite, worse_than};
+use tollgate_harness::manifest::GATEWAY;
+use tollgate_harness::npm::NPM;
+use tollgate_harness::python::Venv;
+use tollgate_harness::skip::{PYTHON, skip};
 
 /// The last revision with sessions, and how many scenarios of its list pass: all.
 const SESSIONS: (&str, usize) = ("2025-11-25", 33);

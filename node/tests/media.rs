@@ -1,13 +1,12 @@
 //! Sound, images and typed questions: requests that are forms, and answers that are no text.
 
-#[expect(dead_code, reason = "no test file uses all of it")]
-mod rust;
-
 use serde_json::{Value, json};
 
-use rust::ask::form;
-use rust::manifest::{GATEWAY, KeyOf, anthropic, backend, backend_with, key, openai, route, rule};
-use rust::{Ask, Gateway, Simulator};
+use tollgate_harness::ask::form;
+use tollgate_harness::manifest::{
+    GATEWAY, KeyOf, anthropic, backend, backend_with, key, openai, route, rule,
+};
+use tollgate_harness::{Ask, Gateway, Simulator};
 
 const PNG: &[u8] = b"\x89PNG\r\n\x1a\n and whatever follows";
 /// A second of packed speech.

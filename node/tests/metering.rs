@@ -1,18 +1,13 @@
 //! What the gateway counted, against what the provider says that it produced: to the token where an answer was whole,
 //! marked as estimated where it was not. And where it can be seen: ledger, access log, metrics, and no secret in any.
 
-#![expect(clippy::unwrap_used, reason = "what can't be unwrapped fails the test")]
-
-#[expect(dead_code, reason = "no test file uses all of it")]
-mod rust;
-
 use serde_json::{Value, json};
 
-use rust::canned::{Canned, Then};
-use rust::client::Event;
-use rust::gateway::Settings;
-use rust::manifest::{GATEWAY, KeyOf, anthropic, backend, key, openai, route, rule};
-use rust::{Answer, Ask, Gateway, Simulator, until};
+use tollgate_harness::canned::{Canned, Then};
+use tollgate_harness::client::Event;
+use tollgate_harness::gateway::Settings;
+use tollgate_harness::manifest::{GATEWAY, KeyOf, anthropic, backend, key, openai, route, rule};
+use tollgate_harness::{Answer, Ask, Gateway, Simulator, until};
 
 /// `gpt-…` is served by OpenAI's dialect, `claude-…` by Anthropic's.
 async fn bed() -> (Gateway, Simulator) {

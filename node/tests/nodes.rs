@@ -1,16 +1,13 @@
 //! Nodes that come and go: five that vote, more than vote, some that are killed, and one whose data are lost.
 
-#[expect(dead_code, reason = "no test file uses all of it")]
-mod rust;
-
 use std::time::Duration;
 
 use tokio::time::sleep;
 
-use rust::cluster::Cluster;
-use rust::gateway::Settings;
-use rust::manifest::{GATEWAY, openai, route, rule};
-use rust::{Ask, Gateway, Process, Simulator, until};
+use tollgate_harness::cluster::Cluster;
+use tollgate_harness::gateway::Settings;
+use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
+use tollgate_harness::{Ask, Gateway, Process, Simulator, until};
 
 fn manifest(simulator: &Simulator) -> String {
     GATEWAY.to_owned()

@@ -1,9 +1,6 @@
 //! What `deploy/package` makes is installed as its users do, outside of the checkout, and answers a request.
 
-#![expect(clippy::unwrap_used, reason = "what can't be unwrapped fails the test")]
-
-#[path = "support/skip.rs"]
-mod skip;
+use tollgate_harness::skip;
 
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};

@@ -2,17 +2,14 @@
 //! three, by clients that try again as the official SDKs do. Never more than the budget, and no fewer than 19 whole answers,
 //! whatever length the requests ask for and however long the provider takes.
 
-#[expect(dead_code, reason = "no test file uses all of it")]
-mod rust;
-
 use std::collections::BTreeMap;
 
 use serde_json::Value;
 use tokio::task::JoinSet;
 
-use rust::cluster::Cluster;
-use rust::manifest::{GATEWAY, openai, route};
-use rust::{Ask, Simulator, until};
+use tollgate_harness::cluster::Cluster;
+use tollgate_harness::manifest::{GATEWAY, openai, route};
+use tollgate_harness::{Ask, Simulator, until};
 
 /// What `Ask::chat` takes of the simulator, input and output together.
 const WHOLE: u64 = 13 + 20;

@@ -1,13 +1,10 @@
 //! Conversations in which models of several vendors spoke, with what people's programs ask for, at providers that refuse what the
 //! real ones refuse.
 
-#[expect(dead_code, reason = "no test file uses all of it")]
-mod rust;
-
 use serde_json::{Value, json};
 
-use rust::manifest::{GATEWAY, KeyOf, anthropic, backend, key, openai, route, rule};
-use rust::{Ask, Gateway, Simulator};
+use tollgate_harness::manifest::{GATEWAY, KeyOf, anthropic, backend, key, openai, route, rule};
+use tollgate_harness::{Ask, Gateway, Simulator};
 
 /// Of those who speak OpenAI's format.
 const CHATS: [&str; 8] =

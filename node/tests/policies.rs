@@ -1,17 +1,14 @@
 //! Policies of Envoy Gateway, as people bring them along: limits that count as Envoy's do, retries and time-outs, pages of other
 //! sites, and programs that are not run here.
 
-#[expect(dead_code, reason = "no test file uses all of it")]
-mod rust;
-
 use std::fs;
 
 use http::Method;
 use tokio::task::JoinSet;
 
-use rust::gateway::Settings;
-use rust::manifest::{GATEWAY, openai, route, rule};
-use rust::{Answer, Ask, Gateway, Simulator, until};
+use tollgate_harness::gateway::Settings;
+use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
+use tollgate_harness::{Answer, Ask, Gateway, Simulator, until};
 
 /// A policy for `Kind name`, or by `label=value`. `spec` is a line each, with two spaces before it.
 fn policy(kind: &str, name: &str, target: &str, spec: &str) -> String {

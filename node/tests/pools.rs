@@ -4,18 +4,14 @@
 #[expect(dead_code, reason = "they are the gateway's, which uses all of them")]
 #[path = "../upstream/src/pool/picker/messages.rs"]
 mod messages;
-#[path = "pools/picker.rs"]
 mod picker;
-#[expect(dead_code, reason = "no test file uses all of it")]
-mod rust;
-#[path = "pools/server.rs"]
 mod server;
 
 use messages::{Kind, ProcessingRequest, Request};
 use picker::{Picker, Says};
-use rust::manifest::{GATEWAY, route};
-use rust::{Ask, Gateway, until};
 use server::Server;
+use tollgate_harness::manifest::{GATEWAY, route};
+use tollgate_harness::{Ask, Gateway, until};
 
 /// A pool of one pod with a port for each server.
 fn pool(ports: &[u16], picker: &str) -> String {

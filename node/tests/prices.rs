@@ -4,15 +4,8 @@
 //! The prices are renewed by raising the pin in `python/requirements/prices.txt` and running
 //!
 //! ```sh
-//! UPDATE_GOLDEN=1 cargo test -p tollgate --test prices
+//! UPDATE_GOLDEN=1 cargo test -p tollgate --test integration prices::
 //! ```
-
-#![expect(clippy::unwrap_used, reason = "what can't be unwrapped fails the test")]
-
-#[expect(dead_code, reason = "no test file uses all of it")]
-mod rust;
-#[expect(dead_code, reason = "no test file uses all of it")]
-mod support;
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -29,11 +22,11 @@ use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
-use rust::google::TokenEndpoint;
-use rust::manifest::{GATEWAY, KeyOf, anthropic, backend, key, openai, route};
-use rust::{Ask, Gateway, until};
-use support::python::{Script, Venv};
-use support::skip::{PYTHON, skip};
+use tollgate_harness::google::TokenEndpoint;
+use tollgate_harness::manifest::{GATEWAY, KeyOf, anthropic, backend, key, openai, route};
+use tollgate_harness::python::{Script, Venv};
+use tollgate_harness::skip::{PYTHON, skip};
+use tollgate_harness::{Ask, Gateway, until};
 
 const TIMEOUT: Duration = Duration::from_mins(1);
 /// Requests at once.

@@ -1,16 +1,13 @@
 //! Upstreams behind a proxy: of a GatewayConfig, with and without a login, and of the environment; and the tokens that they take.
 
-#[expect(dead_code, reason = "no test file uses all of it")]
-mod rust;
-
 use std::time::Duration;
 
-use rust::clouds::Clouds;
-use rust::gateway::Settings;
-use rust::manifest::{GATEWAY, backend, openai, route, rule};
-use rust::proxy::Proxy;
-use rust::tls::{Authority, Front};
-use rust::{Ask, Gateway, Simulator, until};
+use tollgate_harness::clouds::Clouds;
+use tollgate_harness::gateway::Settings;
+use tollgate_harness::manifest::{GATEWAY, backend, openai, route, rule};
+use tollgate_harness::proxy::Proxy;
+use tollgate_harness::tls::{Authority, Front};
+use tollgate_harness::{Ask, Gateway, Simulator, until};
 
 /// A Gateway whose traffic takes this proxy; `annotation` is one of its GatewayConfig.
 fn by_way_of(proxy: &Proxy, annotation: &str) -> String {

@@ -1,13 +1,10 @@
 //! Nodes that lost something for good: the end of a log, or the majority.
 
-#[expect(dead_code, reason = "no test file uses all of it")]
-mod rust;
-
 use std::path::Path;
 
-use rust::cluster::Cluster;
-use rust::manifest::{GATEWAY, openai, route, rule};
-use rust::{Ask, Gateway, Process, Simulator, until};
+use tollgate_harness::cluster::Cluster;
+use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
+use tollgate_harness::{Ask, Gateway, Process, Simulator, until};
 
 fn manifest(simulator: &Simulator) -> String {
     GATEWAY.to_owned()

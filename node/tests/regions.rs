@@ -1,15 +1,12 @@
 //! A region with a quota of its own, on real nodes. The first node stands elsewhere and is the cluster's only voter, so the region is
 //! cut off while that one is down.
 
-#[expect(dead_code, reason = "no test file uses all of it")]
-mod rust;
-
 use std::time::{Duration, Instant};
 
-use rust::cluster::Cluster;
-use rust::manifest::{GATEWAY, openai, route, rule};
-use rust::{Ask, Gateway, Process, Simulator, until};
 use serde_json::Value;
+use tollgate_harness::cluster::Cluster;
+use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
+use tollgate_harness::{Ask, Gateway, Process, Simulator, until};
 
 const LIMIT: u64 = 24;
 /// Half of the limit, between two regions.

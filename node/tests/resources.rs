@@ -1,18 +1,13 @@
 //! Resources in the cluster's store: applied by command, served on every node, there after a restart, and never shown with
 //! their secrets.
 
-#![expect(clippy::unwrap_used, reason = "what can't be unwrapped fails the test")]
-
-#[expect(dead_code, reason = "no test file uses all of it")]
-mod rust;
-
 use std::fs;
 use std::path::Path;
 
-use rust::cluster::Cluster;
-use rust::gateway::Settings;
-use rust::manifest::{GATEWAY, openai, route, rule};
-use rust::{Ask, Client, Gateway, Process, Simulator, until};
+use tollgate_harness::cluster::Cluster;
+use tollgate_harness::gateway::Settings;
+use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
+use tollgate_harness::{Ask, Client, Gateway, Process, Simulator, until};
 
 const KEY: &str = "key-of-the-backend";
 

@@ -1,10 +1,7 @@
 //! A node that runs out of what its machine lends it goes on when there is some again.
 
-#[expect(dead_code, reason = "no test file uses all of it")]
-mod rust;
-
-use rust::manifest::{GATEWAY, openai, route, rule};
-use rust::{Ask, Gateway, Simulator, until};
+use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
+use tollgate_harness::{Ask, Gateway, Simulator, until};
 
 /// Without free file descriptors no connection can be accepted. Who waits meanwhile is served afterwards, on both doors.
 #[tokio::test]

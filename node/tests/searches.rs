@@ -1,13 +1,10 @@
 //! Searches that the provider bills beside its tokens: in the ledger, in what clients are told, and in what budgets hold.
 
-#[expect(dead_code, reason = "no test file uses all of it")]
-mod rust;
-
 use serde_json::json;
 
-use rust::canned::{Canned, Then};
-use rust::manifest::{GATEWAY, KeyOf, anthropic, backend, key, openai, route, rule};
-use rust::{Ask, Gateway, Simulator, until};
+use tollgate_harness::canned::{Canned, Then};
+use tollgate_harness::manifest::{GATEWAY, KeyOf, anthropic, backend, key, openai, route, rule};
+use tollgate_harness::{Ask, Gateway, Simulator, until};
 
 /// A thousand tokens read are a tenth of a cent, a search in the web is a cent, and one in files a quarter.
 const PRICES: &str = "---

@@ -1,8 +1,5 @@
 //! SIGTERM: what runs finishes, nothing new begins, and it ends in time.
 
-#[expect(dead_code, reason = "no test file uses all of it")]
-mod rust;
-
 use std::fs::OpenOptions;
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -10,9 +7,9 @@ use std::time::{Duration, Instant};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 
-use rust::gateway::Settings;
-use rust::manifest::{GATEWAY, openai, route, rule};
-use rust::{Ask, Gateway, Process, Simulator, until};
+use tollgate_harness::gateway::Settings;
+use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
+use tollgate_harness::{Ask, Gateway, Process, Simulator, until};
 
 async fn bed(arguments: &[&str]) -> (Gateway, Simulator) {
     let simulator = Simulator::start(&[]).await;
@@ -124,7 +121,7 @@ async fn a_second_start_on_a_used_address_says_so() {
     let address = gateway.client.address.to_string();
     let file = gateway.file();
     let arguments = ["run", "--listen", &address, "--admin", "127.0.0.1:0", "-f", file.to_str().unwrap()];
-    let (code, output) = rust::Process::run(&arguments, &[]).await;
+    let (code, output) = tollgate_harness::Process::run(&arguments, &[]).await;
     assert_eq!(code, 1);
     assert!(output.contains(&format!("--listen {address}")), "{output}");
 }

@@ -1,11 +1,6 @@
 //! Three nodes, 64 clients and one strict budget: it is used up and never exceeded, whatever happens to a node, and the ledger
 //! has what the provider produced.
 
-#![expect(clippy::unwrap_used, reason = "what can't be unwrapped fails the test")]
-
-#[expect(dead_code, reason = "no test file uses all of it")]
-mod rust;
-
 use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -14,9 +9,9 @@ use std::time::Duration;
 use serde_json::Value;
 use tokio::task::JoinSet;
 
-use rust::cluster::Cluster;
-use rust::manifest::{GATEWAY, openai, route, rule};
-use rust::{Answer, Ask, Client, Simulator, until};
+use tollgate_harness::cluster::Cluster;
+use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
+use tollgate_harness::{Answer, Ask, Client, Simulator, until};
 
 const LIMIT: u64 = 100_000;
 /// Of the budget, what must have been spent when all were refused for good.

@@ -1,11 +1,6 @@
 //! TLS on both sides: to clients on the same port as clear text, with certificates that change while it serves; and to
 //! upstreams, whose names are checked.
 
-#![expect(clippy::unwrap_used, reason = "what can't be unwrapped fails the test")]
-
-#[expect(dead_code, reason = "no test file uses all of it")]
-mod rust;
-
 use std::fs;
 
 use rustls::pki_types::ServerName;
@@ -14,10 +9,10 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-use rust::client::{open_over, send_h2_over};
-use rust::manifest::{GATEWAY, KeyOf, key, openai, route, rule};
-use rust::tls::{Authority, Front, Identity, indented};
-use rust::{Ask, Gateway, Process, Simulator, until};
+use tollgate_harness::client::{open_over, send_h2_over};
+use tollgate_harness::manifest::{GATEWAY, KeyOf, key, openai, route, rule};
+use tollgate_harness::tls::{Authority, Front, Identity, indented};
+use tollgate_harness::{Ask, Gateway, Process, Simulator, until};
 
 fn secret(name: &str, identity: &Identity) -> String {
     format!(

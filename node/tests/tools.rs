@@ -1,26 +1,19 @@
 //! Servers of tools behind one path, as agents meet them: whose tool is called, who may, who pays, and what happens where a server,
 //! a node or a program fails.
 
-#![expect(clippy::unwrap_used, reason = "what can't be unwrapped fails the test")]
-
-#[expect(dead_code, reason = "no test file uses all of it")]
-mod rust;
-#[expect(dead_code, reason = "no test file uses all of it")]
-mod support;
-
 use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use rust::cluster::Cluster;
-use rust::desk::Desk;
-use rust::gateway::Settings;
-use rust::manifest::GATEWAY;
-use rust::tokens::{key_pair, keys, token};
-use rust::{Answer, Ask, Gateway, until};
-use support::child::Server;
-use support::python::Venv;
-use support::skip::{PYTHON, skip};
+use tollgate_harness::child::Server;
+use tollgate_harness::cluster::Cluster;
+use tollgate_harness::desk::Desk;
+use tollgate_harness::gateway::Settings;
+use tollgate_harness::manifest::GATEWAY;
+use tollgate_harness::python::Venv;
+use tollgate_harness::skip::{PYTHON, skip};
+use tollgate_harness::tokens::{key_pair, keys, token};
+use tollgate_harness::{Answer, Ask, Gateway, until};
 
 const VERSION: &str = "2025-11-25";
 

@@ -6,26 +6,19 @@
 //!                         └▶ web        and the text that it was given: what came back tells what was called
 //! ```
 
-#![expect(clippy::unwrap_used, reason = "what can't be unwrapped fails the test")]
-
-#[expect(dead_code, reason = "no test file uses all of it")]
-mod rust;
-#[expect(dead_code, reason = "no test file uses all of it")]
-mod support;
-
 use std::process::Command;
 use std::time::Duration;
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use rust::manifest::{GATEWAY, anthropic, openai, route, rule};
-use rust::{Gateway, Simulator, until};
-use support::child::Server;
-use support::install::finish;
-use support::npm::{CLAUDE_CODE, CODEX, NPM, Packages};
-use support::python::Venv;
-use support::skip::{PYTHON, skip};
+use tollgate_harness::child::Server;
+use tollgate_harness::install::finish;
+use tollgate_harness::manifest::{GATEWAY, anthropic, openai, route, rule};
+use tollgate_harness::npm::{CLAUDE_CODE, CODEX, NPM, Packages};
+use tollgate_harness::python::Venv;
+use tollgate_harness::skip::{PYTHON, skip};
+use tollgate_harness::{Gateway, Simulator, until};
 
 const SDK: [&str; 1] = ["@modelcontextprotocol/client@2.6.0"];
 /// With the Node.js that it needs.

@@ -8,14 +8,8 @@
 //! `TOLLGATE_TRAFFIC_KIND` (chat, coding, agents), `…_SEED`, `…_REQUESTS`, `…_SECONDS` (in which they come) and `…_SPEED` (output
 //! tokens a second) make other campaigns of it.
 
-#![expect(clippy::unwrap_used, reason = "what can't be unwrapped fails the test")]
-
-#[path = "traffic/accountant.rs"]
 mod accountant;
-#[path = "traffic/draw.rs"]
 mod draw;
-#[expect(dead_code, reason = "no test file uses all of it")]
-mod rust;
 
 use std::collections::HashSet;
 use std::fmt::Write as _;
@@ -27,10 +21,10 @@ use tokio::time::Instant;
 
 use accountant::{Books, Limits};
 use draw::{KINDS, Plan, Request};
-use rust::client::Client;
-use rust::cluster::Cluster;
-use rust::manifest::{GATEWAY, openai, route, rule};
-use rust::{Answer, Ask, Gateway, Simulator, until};
+use tollgate_harness::client::Client;
+use tollgate_harness::cluster::Cluster;
+use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
+use tollgate_harness::{Answer, Ask, Gateway, Simulator, until};
 
 const MODEL: &str = "gpt-5.1";
 /// Tokens that the simulator counts of a chat around its text.
@@ -244,7 +238,12 @@ fn end(request: &Request, answer: &Answer) -> End {
         return End::Refused(answer.status);
     }
     let pieces: Vec<Value> = if request.is_streamed {
-        answer.events().iter().filter(|event| event.data != "[DONE]").map(rust::client::Event::json).collect()
+        answer
+            .events()
+            .iter()
+            .filter(|event| event.data != "[DONE]")
+            .map(tollgate_harness::client::Event::json)
+            .collect()
     } else {
         vec![answer.json()]
     };

@@ -1,11 +1,6 @@
 //! A rolling upgrade under load: each node of three is stopped as Kubernetes stops a pod, and comes back; no request fails, and
 //! the ledger has what the provider produced.
 
-#![expect(clippy::unwrap_used, reason = "what can't be unwrapped fails the test")]
-
-#[expect(dead_code, reason = "no test file uses all of it")]
-mod rust;
-
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -13,9 +8,9 @@ use serde_json::Value;
 use tokio::sync::RwLock;
 use tokio::task::JoinSet;
 
-use rust::cluster::Cluster;
-use rust::manifest::{GATEWAY, openai, route, rule};
-use rust::{Ask, Client, Simulator, until};
+use tollgate_harness::cluster::Cluster;
+use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
+use tollgate_harness::{Ask, Client, Simulator, until};
 
 const CLIENTS: u64 = 16;
 /// Served while a node is away, and after it is back.

@@ -1,14 +1,11 @@
 //! How upstreams are reached: by address, name and socket, by HTTP/1.1 and HTTP/2; and that they are
 //! read no faster than the client reads.
 
-#[expect(dead_code, reason = "no test file uses all of it")]
-mod rust;
-
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, UnixListener};
 
-use rust::manifest::{GATEWAY, KeyOf, anthropic, key, openai, route, rule};
-use rust::{Ask, Gateway, Simulator, until};
+use tollgate_harness::manifest::{GATEWAY, KeyOf, anthropic, key, openai, route, rule};
+use tollgate_harness::{Ask, Gateway, Simulator, until};
 
 /// A backend, and the Backend of Envoy Gateway's group that it may refer to.
 fn service(name: &str, reference: &str, spec: &str) -> String {

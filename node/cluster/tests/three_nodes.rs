@@ -1,13 +1,9 @@
 //! Nodes found a cluster, join it, elect, commit, and lose each other, over real connections.
 
-#![expect(clippy::unwrap_used, reason = "what can't be unwrapped fails the test")]
-
-mod nodes;
-
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use nodes::{Node, SOON, found, join_at};
+use crate::nodes::{Node, SOON, found, join_at};
 use openraft::async_runtime::WatchReceiver;
 use tollgate_cluster::raft::types::Member;
 use tollgate_cluster::state::nodes::{Farewell, Registration};

@@ -1,15 +1,11 @@
 //! What requests spend over three nodes: a strict budget is never exceeded, the ledger has every request once, and the loss of
 //! a leader is not noticed by those who hold leases.
 
-#![expect(clippy::unwrap_used, reason = "what can't be unwrapped fails the test")]
-
-mod support;
-
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use support::{Member, SOON, budget, cluster, intent, row, until};
+use crate::support::{Member, SOON, budget, cluster, intent, row, until};
 use tollgate_cluster::state::Proposal;
 use tollgate_cluster::wallet::{NodeWallet, clock};
 use tollgate_ratelimit::Command;

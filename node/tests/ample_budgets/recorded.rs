@@ -4,8 +4,8 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 
-use crate::rust::Ask;
-use crate::rust::ask::form;
+use tollgate_harness::Ask;
+use tollgate_harness::ask::form;
 
 /// What stands in the header that says who serves a request.
 pub(crate) const TO: &str = "x-to";

@@ -3,8 +3,8 @@
 use serde_json::json;
 
 use super::{answered, gateway, gateway_with, route, started};
-use crate::rust::manifest::GATEWAY;
-use crate::rust::{Ask, Simulator, until};
+use tollgate_harness::manifest::GATEWAY;
+use tollgate_harness::{Ask, Simulator, until};
 
 fn slice(name: &str, (port, ready): (u16, bool)) -> String {
     format!(

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::{everything, gateway, started};
-use crate::rust::{Ask, Simulator, until};
+use tollgate_harness::{Ask, Simulator, until};
 
 fn listener(name: &str, host: &str, more: &str) -> String {
     format!("{{name: {name}, protocol: HTTP, port: 1975, hostname: {host}{more}}}")

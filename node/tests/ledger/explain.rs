@@ -1,7 +1,7 @@
 //! Why was somebody refused, what would a call meet, and who changed this budget.
 
-use crate::rust::until;
-use crate::{Company, chat, eventually};
+use crate::ledger::{Company, chat, eventually};
+use tollgate_harness::until;
 
 #[tokio::test]
 async fn any_node_says_why_and_who_also_after_a_restart() {

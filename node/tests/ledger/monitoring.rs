@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::rust::until;
-use crate::support::python::{Script, Venv};
-use crate::{Company, chat, eventually, receiver};
+use crate::ledger::{Company, chat, eventually, receiver};
+use tollgate_harness::python::{Script, Venv};
+use tollgate_harness::until;
 
 #[tokio::test]
 async fn each_crossing_is_one_warning_whoever_leads() {

@@ -3,10 +3,10 @@
 use std::fs;
 use std::time::Duration;
 
-use crate::rust::{Gateway, until};
-use crate::support::python::{Script, Venv};
-use crate::support::skip::{PYTHON, skip};
-use crate::{Company, chat, eventually};
+use crate::ledger::{Company, chat, eventually};
+use tollgate_harness::python::{Script, Venv};
+use tollgate_harness::skip::{PYTHON, skip};
+use tollgate_harness::{Gateway, until};
 
 const BY_TAG: &str = "ledger --group-by team,tag:app --csv";
 

@@ -1,7 +1,5 @@
 //! An endpoint picker as the inference extension has them: Envoy's external processing over gRPC, in full duplex.
 
-#![expect(clippy::unwrap_used, reason = "what can't be unwrapped fails the test")]
-
 use std::convert::Infallible;
 use std::sync::{Arc, Mutex};
 

@@ -1,7 +1,5 @@
 //! A model server as pools have them: it answers chats, tells how busy it is, and remembers what it was asked.
 
-#![expect(clippy::unwrap_used, reason = "what can't be unwrapped fails the test")]
-
 use std::convert::Infallible;
 use std::sync::{Arc, Mutex};
 

@@ -1,7 +1,7 @@
 //! Whoever knows how long every answer gets: serves in the order of arrival whatever still fits. Nobody does better without
 //! turning away one who came first.
 
-use crate::draw::Request;
+use crate::traffic::draw::Request;
 
 /// Budgets in tokens: one for each user, and one for all.
 #[derive(Clone, Copy, Debug)]

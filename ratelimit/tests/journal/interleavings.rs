@@ -1,6 +1,6 @@
 //! Two requests settle while the reporter polls, in every order that threads can take, and the node is killed after every step.
 
-use crate::world::{Seen, Who, World, check, key};
+use crate::journal::world::{Seen, Who, World, check, key};
 use tollgate_ratelimit::RowKey;
 
 /// Four steps a batch: poll, append `Sent`, deliver, answer.

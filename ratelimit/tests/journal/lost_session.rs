@@ -5,7 +5,7 @@ use tollgate_ratelimit::journal::{Books, BootId, LastBatch, Opened};
 use tollgate_ratelimit::ledger::command::Command;
 use tollgate_ratelimit::ledger::outcome::BatchVerdict;
 
-use crate::world::{AT, Flight, NODE, Seen, Who, World, check, deliver, key, open_session};
+use crate::journal::world::{AT, Flight, NODE, Seen, Who, World, check, deliver, key, open_session};
 
 /// The first request is settled, and its batch is sent; then the session is lost, and the node goes on with another.
 fn lose_session(world: &mut World, last: LastBatch) {

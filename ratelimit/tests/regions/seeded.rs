@@ -10,8 +10,8 @@ use tollgate_ratelimit::ledger::regions::{MANDATE_MS, Phase, RegionCommand};
 use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::window::Window;
 
-use crate::bench::{Bench, LIMIT, Node, ROLLING, WORLD, bucket, minutes};
-use crate::dice::Dice;
+use crate::regions::bench::{Bench, LIMIT, Node, ROLLING, WORLD, bucket, minutes};
+use crate::regions::dice::Dice;
 
 const STEPS: u64 = 600;
 

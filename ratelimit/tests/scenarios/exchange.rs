@@ -7,8 +7,8 @@ use tollgate_ratelimit::journal::Record;
 use tollgate_ratelimit::ledger::command::{Batch, Command, Target};
 use tollgate_ratelimit::ledger::outcome::{Answer, BatchVerdict, ItemAnswer, Outcome};
 
-use crate::words::Words;
-use crate::world::{World, restored, written};
+use crate::scenarios::words::Words;
+use crate::scenarios::world::{World, restored, written};
 
 /// Batches that one exchange may take: more of them go round in a circle.
 const MOST_ROUNDS: usize = 8;

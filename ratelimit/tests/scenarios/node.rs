@@ -14,9 +14,9 @@ use tollgate_ratelimit::time::{NodeTime, Timestamp};
 use tollgate_ratelimit::unit::{Amount, Unit};
 use tollgate_ratelimit::wallet::{Allotment, HeldPart, Hold, Ticket, Wallet};
 
-use crate::disk::Disk;
-use crate::usage;
-use crate::world::START;
+use crate::scenarios::disk::Disk;
+use crate::scenarios::usage;
+use crate::scenarios::world::START;
 
 /// See the file's purpose.
 pub(crate) struct Node {

@@ -10,8 +10,8 @@ use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::unit::Unit;
 use tollgate_ratelimit::window::{Fixed, Period, Rolling, Window, upcoming};
 
-use crate::words::{Words, duration, number, signed};
-use crate::world::World;
+use crate::scenarios::words::{Words, duration, number, signed};
+use crate::scenarios::world::World;
 
 /// Boundaries of a calendar that a budget knows at first, unless a scenario says otherwise.
 const KNOWN: u64 = 60;

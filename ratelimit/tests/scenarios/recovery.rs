@@ -8,9 +8,9 @@ use tollgate_ratelimit::ledger::command::{Command, SessionId};
 use tollgate_ratelimit::ledger::outcome::{BatchVerdict, Outcome, Unfinished};
 use tollgate_ratelimit::wallet::{Settings, Wallet};
 
-use crate::node::{Life, Node, Wire};
-use crate::words::Words;
-use crate::world::World;
+use crate::scenarios::node::{Life, Node, Wire};
+use crate::scenarios::words::Words;
+use crate::scenarios::world::World;
 
 /// Batches of the earlier run may get there first so often.
 const MOST_ROUNDS: usize = 3;

@@ -1,6 +1,6 @@
 //! A scenario's text: read into blocks, run, and written again with what happened.
 
-use crate::world::World;
+use crate::scenarios::world::World;
 
 /// A line and what is wrong there.
 pub(crate) type Mistake = (usize, String);

@@ -7,9 +7,9 @@ use tollgate_ratelimit::time::Span;
 use tollgate_ratelimit::unit::Unit;
 use tollgate_ratelimit::{Row, Usage};
 
-use crate::texts;
-use crate::words::Words;
-use crate::world::World;
+use crate::scenarios::texts;
+use crate::scenarios::words::Words;
+use crate::scenarios::world::World;
 
 impl World {
     pub(crate) fn show(&mut self, mut words: Words) -> Result<(), String> {

@@ -3,8 +3,8 @@
 use tollgate_ratelimit::ledger::command::{Batch, Item, Keep, Target};
 use tollgate_ratelimit::ledger::outcome::{Answer, BatchVerdict, ItemAnswer, LeaseState, Verdict};
 
-use crate::texts;
-use crate::world::World;
+use crate::scenarios::texts;
+use crate::scenarios::world::World;
 
 impl World {
     pub(crate) fn target_text(&self, target: &Target) -> String {

@@ -9,10 +9,10 @@ use tollgate_ratelimit::time::NodeTime;
 use tollgate_ratelimit::unit::Amount;
 use tollgate_ratelimit::wallet::{self, Hold, Part, Refused, Terms, Woken};
 
-use crate::node::{Asked, Held, Request, Waiting, noted, pays};
-use crate::words::{Words, duration};
-use crate::world::World;
-use crate::{texts, usage};
+use crate::scenarios::node::{Asked, Held, Request, Waiting, noted, pays};
+use crate::scenarios::words::{Words, duration};
+use crate::scenarios::world::World;
+use crate::scenarios::{texts, usage};
 
 /// A request waits for so long, unless it says otherwise.
 const PATIENCE_MS: u64 = 10_000;

@@ -3,8 +3,8 @@
 use tollgate_ratelimit::unit::{Amount, Measured, Unit};
 use tollgate_ratelimit::{Row, Usage};
 
-use crate::node::Request;
-use crate::words::Words;
+use crate::scenarios::node::Request;
+use crate::scenarios::words::Words;
 
 /// The most that a hold of these amounts stands for.
 pub(crate) fn most(amounts: &[(&Unit, Amount)]) -> (Usage, Amount) {

@@ -10,9 +10,9 @@ use tollgate_ratelimit::ledger::outcome::{Nudge, Outcome, Why};
 use tollgate_ratelimit::time::{NodeTime, Timestamp};
 use tollgate_ratelimit::wire::{self, snapshot};
 
-use crate::node::Node;
-use crate::texts;
-use crate::words::{Words, duration};
+use crate::scenarios::node::Node;
+use crate::scenarios::texts;
+use crate::scenarios::words::{Words, duration};
 
 /// 2026-03-02 00:00, a Monday.
 pub(crate) const START: Timestamp = Timestamp(1_772_409_600_000);

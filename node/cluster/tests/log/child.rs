@@ -12,7 +12,7 @@ use tollgate_cluster::engine::sled::SledEngine;
 use tollgate_cluster::engine::writer::{self, Done};
 use tollgate_cluster::engine::{LogEngine, Slot};
 
-use crate::bodies::{OWNER, records};
+use crate::log::bodies::{OWNER, records};
 
 /// Where a child writes; without it this is no child.
 const FOLDER: &str = "TOLLGATE_LOG_FOLDER";
@@ -83,7 +83,7 @@ pub(crate) fn run(folder: &Path, mode: Mode, limit: Option<&str>) -> Running {
             shell
         }
     };
-    command.args(["--exact", "child::writes_until_it_is_killed", "--ignored", "--nocapture"]);
+    command.args(["--exact", "log::child::writes_until_it_is_killed", "--ignored", "--nocapture"]);
     command.env(FOLDER, folder).env(BATCH, mode.batch.to_string());
     if mode.purge == Purge::Always {
         command.env(PURGE, "1");

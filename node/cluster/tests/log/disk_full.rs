@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 
 use tollgate_cluster::engine::sled::SledEngine;
 
-use crate::bodies::{OWNER, verify};
-use crate::child::{self, Mode, Purge, Store, Told};
-use crate::rig::{self, Rig};
+use crate::log::bodies::{OWNER, verify};
+use crate::log::child::{self, Mode, Purge, Store, Told};
+use crate::log::rig::{self, Rig};
 
 const LONGEST: Duration = Duration::from_mins(2);
 

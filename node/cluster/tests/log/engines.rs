@@ -4,7 +4,7 @@ use tollgate_cluster::engine::memory::MemoryDisk;
 use tollgate_cluster::engine::sled::{OpenError, SledEngine};
 use tollgate_cluster::engine::{LogEngine, Record, Slot};
 
-use crate::bodies::{OWNER, Random, record, records};
+use crate::log::bodies::{OWNER, Random, record, records};
 
 const STEPS: u64 = 600;
 

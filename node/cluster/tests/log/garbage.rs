@@ -7,7 +7,7 @@ use tempfile::TempDir;
 use tollgate_cluster::engine::sled::{OpenError, Owner, SledEngine};
 use tollgate_cluster::engine::{LogEngine, Slot};
 
-use crate::bodies::{OWNER, Random, records, verify};
+use crate::log::bodies::{OWNER, Random, records, verify};
 
 const LAST: u64 = 400;
 /// An entry of two parts.

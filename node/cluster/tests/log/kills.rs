@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use tollgate_cluster::engine::sled::SledEngine;
 use tollgate_cluster::engine::{LogEngine, Slot};
 
-use crate::bodies::{OWNER, Random, verify};
-use crate::child::{self, Mode, Purge, Store};
+use crate::log::bodies::{OWNER, Random, verify};
+use crate::log::child::{self, Mode, Purge, Store};
 
 const KILLS: usize = 24;
 const LONGEST_START: Duration = Duration::from_mins(1);

@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 use tollgate_cluster::engine::sled::SledEngine;
 use tollgate_cluster::engine::{LogEngine, Slot};
 
-use crate::bodies::{OWNER, Random, verify};
-use crate::child::{self, Mode, Purge, Running, Store, Told};
-use crate::rig::{self, Rig, say};
+use crate::log::bodies::{OWNER, Random, verify};
+use crate::log::child::{self, Mode, Purge, Running, Store, Told};
+use crate::log::rig::{self, Rig, say};
 
 /// Cuts without being asked for more.
 const CUTS: usize = 8;

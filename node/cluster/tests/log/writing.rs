@@ -8,7 +8,7 @@ use tollgate_cluster::engine::memory::MemoryDisk;
 use tollgate_cluster::engine::writer::{self, Done, Log, Writer};
 use tollgate_cluster::engine::{LogEngine, Slot};
 
-use crate::bodies::{record, records};
+use crate::log::bodies::{record, records};
 
 /// Told into a channel, with a name.
 fn told(name: &'static str, to: &mpsc::Sender<(&'static str, bool)>) -> Done {

@@ -1,0 +1,229 @@
+//! Whatever a client or an upstream says: no panic, no memory without bound, and a stream reads the same however it is cut.
+//!
+//! The golden files of `testdata`, whichever there are, go wrong by their bytes and by their structure and are put to every reader
+//! through the public face: each endpoint to each schema, requests, whole answers, and streams in both framings.
+//!
+//! Some seconds of it run with the other tests, the same each time. For more:
+//!
+//! ```sh
+//! TOLLGATE_FUZZ_ROUNDS=1000000 cargo test -p tollgate-api --release --test integration hostile::
+//! TOLLGATE_FUZZ_ROUNDS=1234..1235 cargo test -p tollgate-api --test integration hostile::    # one round that failed
+//! ```
+#![expect(clippy::disallowed_methods, reason = "golden data are files, and a variable says how long to try")]
+
+mod corpus;
+mod messages;
+mod mutate;
+
+use std::alloc::System;
+use std::ops::Range;
+
+use bytes::Bytes;
+use cap::Cap;
+use http::{HeaderMap, StatusCode};
+use serde::de::IgnoredAny;
+use tollgate_api::bound::bound;
+use tollgate_api::edit::BodyEdits;
+use tollgate_api::endpoint::{Endpoint, Schema};
+use tollgate_api::error::{ApiError, ErrorKind};
+use tollgate_api::exchange::{Replies, Seen, UpstreamRequest, prepare};
+use tollgate_api::peek::{Peek, peek};
+
+use corpus::{Corpus, frames};
+use mutate::Dice;
+
+#[global_allocator]
+static MEMORY: Cap<System> = Cap::new(System, usize::MAX);
+
+/// The readers take answers of 64 MiB and events of 8, kept in pieces and then in one. More is without bound.
+const MOST_MEMORY_BYTES: usize = 400 * 1024 * 1024;
+/// Without a wish.
+const ROUNDS: u64 = 300;
+
+/// Which rounds to play; each is its own seed.
+fn rounds() -> Range<u64> {
+    let Ok(wish) = std::env::var("TOLLGATE_FUZZ_ROUNDS") else { return 0..ROUNDS };
+    let number =
+        |text: &str| text.parse().unwrap_or_else(|_| panic!("TOLLGATE_FUZZ_ROUNDS is N or N..M, not {wish}"));
+    wish.split_once("..").map_or_else(|| 0..number(&wish), |(from, to)| number(from)..number(to))
+}
+
+/// Plays every round; a panic says which one it was.
+fn play(what: &str, mut round: impl FnMut(&mut Dice)) {
+    struct Say<'a>(&'a str, u64);
+    impl Drop for Say<'_> {
+        fn drop(&mut self) {
+            if std::thread::panicking() {
+                eprintln!("{}: TOLLGATE_FUZZ_ROUNDS={}..{} is this one alone", self.0, self.1, self.1 + 1);
+            }
+        }
+    }
+    for seed in rounds() {
+        let _say = Say(what, seed);
+        round(&mut Dice(seed));
+    }
+    assert!(MEMORY.max_allocated() < MOST_MEMORY_BYTES, "{what}: {} bytes at once", MEMORY.max_allocated());
+}
+
+#[test]
+fn requests() {
+    let corpus = Corpus::read();
+    let edits =
+        BodyEdits::new(vec![("user".to_owned(), "\"x\"".to_owned())], vec!["model".to_owned()]).unwrap();
+    let none = BodyEdits::default();
+    play("requests", |dice| {
+        let (body, other) = (dice.pick(&corpus.requests).clone(), dice.pick(&corpus.requests).clone());
+        let body = mutate::structure(dice, &body);
+        let body = Bytes::from(if dice.below(2) == 0 { mutate::bytes(dice, &body, &other) } else { body });
+        for endpoint in Endpoint::ALL {
+            let named = Peek { model: "m".to_owned(), stream: true, ..Peek::default() };
+            let peeked = peek(endpoint, &body);
+            // What is no JSON goes no further.
+            assert!(peeked.is_err() || serde_json::from_slice::<IgnoredAny>(&body).is_ok(), "{endpoint:?}");
+            let _bounded = bound(endpoint, &body);
+            let schema = *dice.pick(&Schema::ALL);
+            let (edits, cap) = if dice.below(2) == 0 { (&edits, Some(7)) } else { (&none, None) };
+            let target = corpus::target(schema, edits, cap);
+            let sent = prepare(endpoint, &HeaderMap::new(), &body, &peeked.unwrap_or(named), &target);
+            if let Ok(UpstreamRequest { body: sent, .. }) = sent
+                && serde_json::from_slice::<serde_json::Value>(&body).is_ok()
+            {
+                let sent = sent.concat();
+                let read = serde_json::from_slice::<serde_json::Value>(&sent);
+                assert!(read.is_ok(), "{endpoint:?} to {schema:?}: {}", String::from_utf8_lossy(&sent));
+            }
+        }
+    });
+}
+
+/// Short values take more room as what they mean than as text: only so many of them are there at once.
+#[test]
+fn long_lists_of_little() {
+    const BODY_BYTES: usize = 16 << 20;
+    let none = BodyEdits::default();
+    for (endpoint, list) in [
+        (Endpoint::ChatCompletions, "messages"),
+        (Endpoint::Messages, "messages"),
+        (Endpoint::Responses, "input"),
+    ] {
+        for one in ["{}", "0", "[]", r#"{"a":{}}"#] {
+            let several = [one, ","].concat().repeat(BODY_BYTES / (one.len() + 1));
+            let body = Bytes::from(format!(r#"{{"model":"m","max_tokens":9,"{list}":[{several}{one}]}}"#));
+            let peeked = peek(endpoint, &body).unwrap();
+            let target = corpus::target(Schema::AwsBedrock, &none, None);
+            let before = MEMORY.max_allocated();
+            assert!(prepare(endpoint, &HeaderMap::new(), &body, &peeked, &target).is_err(), "{one}");
+            let more = MEMORY.max_allocated() - before;
+            assert!(more < 4 * BODY_BYTES, "{endpoint:?}: {more} bytes more for a list of {one}");
+        }
+    }
+}
+
+#[test]
+fn whole_answers() {
+    let corpus = Corpus::read();
+    let exchanges = corpus::exchanges();
+    play("whole_answers", |dice| {
+        let (body, other) = (dice.pick(&corpus.replies).clone(), dice.pick(&corpus.replies).clone());
+        let body = mutate::structure(dice, &body);
+        let body = if dice.below(2) == 0 { mutate::bytes(dice, &body, &other) } else { body };
+        for (endpoint, schema, replies) in &exchanges {
+            let whole = read(replies, "application/json", [Bytes::from(body.clone())]);
+            assert!(whole.text.len() <= 64 * body.len() + 4_096, "{endpoint:?} from {schema:?}");
+            let refused = replies.error(StatusCode::BAD_REQUEST, Bytes::from(body.clone()), "id");
+            assert!(!refused.is_empty());
+        }
+    });
+}
+
+#[test]
+fn streams() {
+    let corpus = Corpus::read();
+    let exchanges = corpus::exchanges();
+    play("streams", |dice| {
+        let stream = dice.pick(&corpus.streams);
+        let other = dice.pick(&corpus.streams).as_bytes();
+        let framed = dice.below(4) == 0;
+        let mut body =
+            if dice.below(4) == 0 { stream.clone().into_bytes() } else { mutate::events(dice, stream) };
+        if framed {
+            body = frames(&String::from_utf8(body).unwrap());
+        }
+        if dice.below(3) == 0 {
+            body = mutate::bytes(dice, &body, other);
+        }
+        let content_type = if framed { "application/vnd.amazon.eventstream" } else { "text/event-stream" };
+        let body = Bytes::from(body);
+        let pieces = cut(dice, &body);
+        for _ in 0..8 {
+            let (endpoint, schema, replies) = dice.pick(&exchanges);
+            let whole = read(replies, content_type, [body.clone()]);
+            let by_piece = read(replies, content_type, pieces.iter().cloned());
+            let shown = || {
+                format!("{endpoint:?} from {schema:?}, {content_type}: {}", String::from_utf8_lossy(&body))
+            };
+            assert_eq!(whole, by_piece, "{}", shown());
+            assert!(whole.text.len() <= 64 * body.len() + 4_096, "{}", shown());
+        }
+    });
+}
+
+/// The same bytes in pieces: of one byte each, or cut anywhere.
+fn cut(dice: &mut Dice, body: &Bytes) -> Vec<Bytes> {
+    let longest = if dice.below(3) == 0 { 1 } else { 1 + dice.below(400) };
+    let mut pieces = Vec::new();
+    let mut at = 0;
+    while at < body.len() {
+        let end = (at + 1 + dice.below(longest)).min(body.len());
+        pieces.push(body.slice(at..end));
+        at = end;
+    }
+    pieces
+}
+
+/// What became of an answer.
+#[derive(Debug, PartialEq)]
+struct Outcome {
+    text: String,
+    seen: Seen,
+    fault: Option<String>,
+}
+
+/// Reads an answer as a server does: a fault ends it with the client's own error.
+fn read(replies: &Replies, content_type: &str, pieces: impl IntoIterator<Item = Bytes>) -> Outcome {
+    let mut reply = replies.begin_as(content_type);
+    let mut out = Vec::new();
+    let fed = pieces.into_iter().try_for_each(|piece| reply.feed(piece, &mut out));
+    let fault = fed.and_then(|()| reply.finish(&mut out)).err().map(|malformed| malformed.message);
+    if let Some(message) = &fault {
+        let error = ApiError {
+            status: StatusCode::BAD_GATEWAY,
+            kind: ErrorKind::Upstream,
+            message: message.clone(),
+            code: None,
+            param: None,
+        };
+        reply.fail(&error, "id", &mut out);
+    }
+    Outcome { text: String::from_utf8_lossy(&out.concat()).into_owned(), seen: reply.seen().clone(), fault }
+}
+
+#[test]
+fn an_answer_without_end_is_not_kept_without_end() {
+    let piece = Bytes::from(vec![b'a'; 1024 * 1024]);
+    for (endpoint, schema, replies) in corpus::exchanges() {
+        for content_type in ["text/event-stream", "application/vnd.amazon.eventstream", "application/json"] {
+            let mut reply = replies.begin_as(content_type);
+            let mut out = Vec::new();
+            let mut kept = 0;
+            for _ in 0..80 {
+                if reply.feed(piece.clone(), &mut out).is_err() {
+                    break;
+                }
+                kept += piece.len() - out.drain(..).map(|bytes: Bytes| bytes.len()).sum::<usize>();
+            }
+            assert!(kept <= 65 * 1024 * 1024, "{endpoint:?} from {schema:?}, {content_type}: {kept}");
+        }
+    }
+    assert!(MEMORY.max_allocated() < MOST_MEMORY_BYTES, "{} bytes at once", MEMORY.max_allocated());
+}

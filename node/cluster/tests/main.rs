@@ -1,0 +1,13 @@
+//! This crate's integration tests, as one binary. Each file or folder next to this one is a module of it.
+
+#![expect(clippy::unwrap_used, reason = "a failed unwrap fails the test")]
+
+mod gossip;
+mod log;
+mod membership;
+mod nodes;
+mod run;
+mod store_suite;
+mod support;
+mod three_nodes;
+mod till;

@@ -1,0 +1,93 @@
+//! A request of a client, put together a piece at a time.
+
+use http::Method;
+use hyper::body::Bytes;
+use serde_json::{Value, json};
+
+/// What a client sends.
+#[derive(Clone, Debug)]
+pub struct Ask {
+    pub method: Method,
+    pub path: String,
+    pub headers: Vec<(String, String)>,
+    pub body: Bytes,
+}
+
+impl Ask {
+    pub fn get(path: &str) -> Self {
+        Self { method: Method::GET, path: path.to_owned(), headers: Vec::new(), body: Bytes::new() }
+    }
+
+    pub fn post(path: &str, body: impl Into<Bytes>) -> Self {
+        Self { method: Method::POST, body: body.into(), ..Self::get(path) }
+            .header("content-type", "application/json")
+    }
+
+    /// An OpenAI client's chat.
+    pub fn chat(model: &str) -> Self {
+        let body =
+            json!({"model": model, "messages": [{"role": "user", "content": "How much is the fish?"}]});
+        Self::post("/v1/chat/completions", body.to_string())
+    }
+
+    /// An OpenAI client's response.
+    pub fn responses(model: &str) -> Self {
+        let body = json!({"model": model, "input": "How much is the fish?"});
+        Self::post("/v1/responses", body.to_string())
+    }
+
+    /// An Anthropic client's message.
+    pub fn messages(model: &str) -> Self {
+        let body = json!({
+            "model": model, "max_tokens": 64, "messages": [{"role": "user", "content": "How much is the fish?"}],
+        });
+        Self::post("/v1/messages", body.to_string()).header("anthropic-version", "2023-06-01")
+    }
+
+    /// Sets a field of the body.
+    pub fn with(mut self, field: &str, value: impl Into<Value>) -> Self {
+        let mut body: Value = serde_json::from_slice(&self.body).unwrap();
+        body[field] = value.into();
+        self.body = body.to_string().into();
+        self
+    }
+
+    pub fn streamed(self) -> Self {
+        self.with("stream", true)
+    }
+
+    /// As an OpenAI client that wants to see the usage of a stream.
+    pub fn showing_usage(self) -> Self {
+        self.with("stream_options", json!({"include_usage": true}))
+    }
+
+    /// Sets a header.
+    pub fn header(mut self, name: &str, value: &str) -> Self {
+        self.headers.retain(|(known, _)| !known.eq_ignore_ascii_case(name));
+        self.headers.push((name.to_owned(), value.to_owned()));
+        self
+    }
+
+    /// Has the simulator play a script for this request alone, whichever backend gets it.
+    pub fn simulate(self, script: &str) -> Self {
+        self.header("x-simulate", script)
+    }
+}
+
+/// A form: texts, and one file behind them.
+pub fn form(path: &str, texts: &[(&str, &str)], file: (&str, &[u8])) -> Ask {
+    let mut body = Vec::new();
+    let mut part = |head: &str, value: &[u8]| {
+        body.extend_from_slice(
+            format!("--b0undary\r\nContent-Disposition: form-data; {head}\r\n\r\n").as_bytes(),
+        );
+        body.extend_from_slice(value);
+        body.extend_from_slice(b"\r\n");
+    };
+    for (name, text) in texts {
+        part(&format!("name=\"{name}\""), text.as_bytes());
+    }
+    part(&format!("name=\"{}\"; filename=\"f\"", file.0), file.1);
+    body.extend_from_slice(b"--b0undary--\r\n");
+    Ask::post(path, body).header("content-type", "multipart/form-data; boundary=b0undary")
+}

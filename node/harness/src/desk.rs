@@ -1,0 +1,112 @@
+//! A server whose answers a test writes: for those who hand out credentials, and for upstreams that check them.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use serde_json::json;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::task::JoinHandle;
+
+/// A running server. Dropped, it is gone.
+pub struct Desk {
+    pub address: SocketAddr,
+    serving: JoinHandle<()>,
+}
+
+/// What somebody wants.
+#[derive(Clone, Debug)]
+pub struct Asked {
+    /// Where the server is, as `http://host:port`.
+    pub url: String,
+    /// `POST /token`
+    pub what: String,
+    pub head: String,
+    pub body: String,
+}
+
+impl Drop for Desk {
+    fn drop(&mut self) {
+        self.serving.abort();
+    }
+}
+
+impl Desk {
+    /// Answers with what `answer` gives: a status and JSON, or XML.
+    pub async fn open(answer: impl Fn(&Asked) -> (u16, String) + Send + Sync + 'static) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let answer = Arc::new(answer);
+        let serving = tokio::spawn(async move {
+            while let Ok((mut stream, _)) = listener.accept().await {
+                let answer = Arc::clone(&answer);
+                tokio::spawn(async move {
+                    let Some(asked) = read(&mut stream, address).await else { return };
+                    let (status, body) = answer(&asked);
+                    let pause = if status == 429 { "retry-after: 5\r\n" } else { "" };
+                    let head = format!(
+                        "HTTP/1.1 {status} Said\r\ncontent-type: application/json\r\ncontent-length: {}\r\n{pause}connection: close\r\n\r\n",
+                        body.len()
+                    );
+                    let _it_may_be_gone = stream.write_all((head + &body).as_bytes()).await;
+                });
+            }
+        });
+        Self { address, serving }
+    }
+
+    pub fn url(&self) -> String {
+        format!("http://{}", self.address)
+    }
+}
+
+impl Asked {
+    /// The value of a header.
+    pub fn header(&self, name: &str) -> Option<&str> {
+        let mut lines = self.head.lines().filter_map(|line| line.split_once(": "));
+        lines.find(|(own, _)| own.eq_ignore_ascii_case(name)).map(|(_, value)| value)
+    }
+
+    /// A field of the form.
+    pub fn field(&self, name: &str) -> Option<String> {
+        let mut fields = form_urlencoded::parse(self.body.as_bytes());
+        fields.find(|(own, _)| own == name).map(|(_, value)| value.into_owned())
+    }
+
+    /// `name:password` of `Authorization: Basic`, or of another header of that form.
+    pub fn login(&self, name: &str) -> Option<String> {
+        let encoded = self.header(name)?.strip_prefix("Basic ")?;
+        String::from_utf8(BASE64_STANDARD.decode(encoded).ok()?).ok()
+    }
+}
+
+async fn read(stream: &mut TcpStream, address: SocketAddr) -> Option<Asked> {
+    let mut read = Vec::new();
+    loop {
+        if let Some((head, body)) = String::from_utf8_lossy(&read).split_once("\r\n\r\n") {
+            let what = head.lines().next()?.rsplit_once(' ')?.0.to_owned();
+            let (head, body) = (head.to_owned(), body.to_owned());
+            let asked = Asked { url: format!("http://{address}"), what, head, body };
+            let length = asked.header("content-length").map_or(Ok(0), str::parse);
+            if asked.body.len() >= length.ok()? {
+                return Some(asked);
+            }
+        }
+        if stream.read_buf(&mut read).await.ok()? == 0 {
+            return None;
+        }
+    }
+}
+
+/// The answer of a provider of OpenAI's dialect.
+pub fn chat() -> String {
+    let message = json!({"role": "assistant", "content": "hi"});
+    json!({
+        "id": "c", "object": "chat.completion", "created": 1, "model": "m",
+        "choices": [{"index": 0, "finish_reason": "stop", "message": message}],
+        "usage": {"prompt_tokens": 1, "completion_tokens": 1, "total_tokens": 2},
+    })
+    .to_string()
+}

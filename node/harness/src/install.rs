@@ -1,0 +1,104 @@
+//! Packages of others that tests need, installed once outside the repository.
+//!
+//! ```text
+//! <cache>/tollgate/<kind>/<name>-<hash>/         what was installed
+//!                         <name>-<hash>.lock     held while it is made, by one test of one process
+//!                         …/complete             written last: without it, it is made anew
+//! ```
+//!
+//! `<cache>` is `TOLLGATE_TEST_CACHE`, or the user's cache folder. The hash is of the requirements, so that a changed pin makes a
+//! new folder.
+
+use std::fs::{self, File};
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Output, Stdio};
+use std::time::{Duration, Instant};
+use std::{env, io, thread};
+
+/// An installation over a slow line.
+const INSTALL_TIMEOUT: Duration = Duration::from_mins(15);
+/// How often a running child is asked whether it has ended.
+const POLL: Duration = Duration::from_millis(20);
+
+/// The folder of `kind` for what `requirements` names.
+pub fn place(kind: &str, name: &str, requirements: &str) -> Result<PathBuf, String> {
+    let mut hasher = DefaultHasher::new();
+    requirements.hash(&mut hasher);
+    let folder = cache()?.join("tollgate").join(kind);
+    fs::create_dir_all(&folder).map_err(|error| format!("{}: {error}", folder.display()))?;
+    Ok(folder.join(format!("{name}-{:016x}", hasher.finish())))
+}
+
+fn cache() -> Result<PathBuf, String> {
+    let folder = |name: &str| env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
+    folder("TOLLGATE_TEST_CACHE")
+        .or_else(|| folder("XDG_CACHE_HOME"))
+        .or_else(|| Some(folder("HOME")?.join(".cache")))
+        .ok_or_else(|| "no cache folder: none of TOLLGATE_TEST_CACHE, XDG_CACHE_HOME, HOME is set".to_owned())
+}
+
+/// Makes what belongs in `folder` unless it is complete, one maker at a time.
+pub fn made(folder: &Path, install: impl Fn(&Path) -> Result<(), String>) -> Result<PathBuf, String> {
+    let failed = |error: io::Error| format!("{}: {error}", folder.display());
+    let lock = File::create(folder.with_extension("lock")).map_err(failed)?;
+    lock.lock().map_err(failed)?; // Until `lock` is dropped, or its process ends.
+    let complete = folder.join("complete");
+    if !complete.exists() {
+        match fs::remove_dir_all(folder) {
+            Ok(()) => {}
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) => return Err(failed(error)),
+        }
+        fs::create_dir_all(folder).map_err(failed)?;
+        install(folder)?;
+        File::create(&complete).map_err(failed)?;
+    }
+    Ok(folder.to_owned())
+}
+
+/// An error is what it wrote.
+pub fn run(command: &mut Command) -> Result<(), String> {
+    let name = command.get_program().to_string_lossy().into_owned();
+    let output = finish(command, INSTALL_TIMEOUT).map_err(|error| format!("{name}: {error}"))?;
+    if output.status.success() {
+        return Ok(());
+    }
+    let text =
+        format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    Err(format!("{command:?} failed: {}", text.trim()))
+}
+
+/// Runs a command to its end and gives back what it wrote; over its time it is ended.
+pub fn finish(command: &mut Command, timeout: Duration) -> io::Result<Output> {
+    let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
+    let readers = [
+        reader(child.stdout.take().expect("it is piped")),
+        reader(child.stderr.take().expect("it is piped")),
+    ];
+    let deadline = Instant::now() + timeout;
+    let mut late = false;
+    let status = loop {
+        if let Some(status) = child.try_wait()? {
+            break status;
+        }
+        if Instant::now() >= deadline && !late {
+            late = true;
+            child.kill()?;
+        }
+        thread::sleep(POLL);
+    };
+    let [stdout, mut stderr] = readers.map(|reader| reader.join().expect("reading does not panic"));
+    if late {
+        stderr.extend_from_slice(format!("\nended: it took longer than {timeout:?}\n").as_bytes());
+    }
+    Ok(Output { status, stdout, stderr })
+}
+
+fn reader(mut stream: impl io::Read + Send + 'static) -> thread::JoinHandle<Vec<u8>> {
+    thread::spawn(move || {
+        let mut bytes = Vec::new();
+        let _what_came_is_kept = stream.read_to_end(&mut bytes);
+        bytes
+    })
+}

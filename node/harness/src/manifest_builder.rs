@@ -1,0 +1,143 @@
+//! Manifests of the tests' gateways: the resources that a user would write, a piece at a time.
+
+use std::fmt::Write as _;
+
+/// Grows by resource; [`Manifest::text`] is what a file holds.
+pub struct Manifest {
+    resources: String,
+    rules: Vec<String>,
+}
+
+/// How a backend is spoken to.
+pub struct Backend<'a> {
+    pub name: &'a str,
+    /// `OpenAI`, `Anthropic`, `Cohere`, `GCPVertexAI` or `AWSBedrock`.
+    pub schema: &'a str,
+    /// `http://host:port`.
+    pub url: &'a str,
+    pub key: Key<'a>,
+}
+
+/// How the gateway identifies itself to a backend.
+#[derive(Clone, Copy)]
+pub enum Key<'a> {
+    /// `Authorization: Bearer`.
+    Bearer(&'a str),
+    /// `x-api-key`.
+    Anthropic(&'a str),
+    /// Signed with this secret.
+    Amazon(&'a str),
+}
+
+impl Manifest {
+    pub fn new() -> Self {
+        Self { resources: GATEWAY.to_owned(), rules: Vec::new() }
+    }
+
+    /// A backend with its service and its key.
+    pub fn backend(mut self, backend: &Backend<'_>) -> Self {
+        let Backend { name, schema, url, key } = backend;
+        let (host, port) = url.trim_start_matches("http://").rsplit_once(':').expect("a URL with a port");
+        let held = format!("{{secretRef: {{name: {name}}}}}");
+        let (secret, policy) = match key {
+            Key::Bearer(key) => (format!("apiKey: {key}"), format!("type: APIKey, apiKey: {held}")),
+            Key::Anthropic(key) => {
+                (format!("apiKey: {key}"), format!("type: AnthropicAPIKey, anthropicAPIKey: {held}"))
+            }
+            Key::Amazon(key) => (
+                format!(
+                    "credentials: \"[default]\\naws_access_key_id=AKIATEST\\naws_secret_access_key={key}\\n\""
+                ),
+                format!(
+                    "type: AWSCredentials, awsCredentials: {{region: us-east-1, credentialsFile: {held}}}"
+                ),
+            ),
+        };
+        // Gemini with a key is Google's Gemini API.
+        let prefix = match *schema {
+            "GCPVertexAI" => "/v1beta",
+            "Cohere" => "/v2",
+            "AWSBedrock" => "/",
+            _ => "/v1",
+        };
+        write!(
+            self.resources,
+            "---
+apiVersion: gateway.envoyproxy.io/v1alpha1
+kind: Backend
+metadata: {{name: {name}}}
+spec: {{endpoints: [{{ip: {{address: {host}, port: {port}}}}}]}}
+---
+apiVersion: aigateway.envoyproxy.io/v1beta1
+kind: AIServiceBackend
+metadata: {{name: {name}}}
+spec:
+  backendRef: {{group: gateway.envoyproxy.io, kind: Backend, name: {name}}}
+  schema: {{name: {schema}, prefix: {prefix}}}
+---
+apiVersion: v1
+kind: Secret
+metadata: {{name: {name}}}
+stringData: {{{secret}}}
+---
+apiVersion: aigateway.envoyproxy.io/v1beta1
+kind: BackendSecurityPolicy
+metadata: {{name: {name}}}
+spec: {{targetRefs: [{{group: aigateway.envoyproxy.io, kind: AIServiceBackend, name: {name}}}], {policy}}}
+"
+        )
+        .expect("writing to a string cannot fail");
+        self
+    }
+
+    /// A rule for one model; the first backend is asked first. `extra`: more fields of the rule, in YAML's flow style.
+    pub fn rule(mut self, model: &str, backends: &[&str], extra: &str) -> Self {
+        let references: Vec<String> = backends
+            .iter()
+            .enumerate()
+            .map(|(priority, name)| format!("{{name: {name}, priority: {priority}}}"))
+            .collect();
+        self.rules.push(format!(
+            "  - {{matches: [{{headers: [{{type: Exact, name: x-ai-eg-model, value: {model}}}]}}], backendRefs: [{}]{extra}}}\n",
+            references.join(", ")
+        ));
+        self
+    }
+
+    /// The file.
+    pub fn text(&self) -> String {
+        let routes = self.rules.chunks(MOST_RULES).enumerate();
+        let routes = routes.map(|(at, rules)| format!("---\n{}{}", route(at), rules.concat()));
+        self.resources.clone() + &routes.collect::<Vec<_>>().concat()
+    }
+}
+
+const GATEWAY: &str = "\
+apiVersion: gateway.networking.k8s.io/v1
+kind: GatewayClass
+metadata: {name: tollgate}
+spec: {controllerName: tollgate.dev/gateway}
+---
+apiVersion: gateway.networking.k8s.io/v1
+kind: Gateway
+metadata: {name: tollgate}
+spec:
+  gatewayClassName: tollgate
+  listeners: [{name: http, protocol: HTTP, port: 1975}]
+";
+
+/// A route takes no more.
+const MOST_RULES: usize = 15;
+
+fn route(number: usize) -> String {
+    format!(
+        "\
+apiVersion: aigateway.envoyproxy.io/v1beta1
+kind: AIGatewayRoute
+metadata: {{name: clients-{number}}}
+spec:
+  parentRefs: [{{name: tollgate}}]
+  rules:
+"
+    )
+}

@@ -1,0 +1,70 @@
+//! A proxy that opens tunnels (HTTP CONNECT), for who knows its login where it has one. Every name is this machine to it.
+
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex};
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::task::JoinHandle;
+
+/// A running proxy. Dropped, it is gone.
+pub struct Proxy {
+    pub address: SocketAddr,
+    asked: Arc<Mutex<Vec<String>>>,
+    serving: JoinHandle<()>,
+}
+
+impl Drop for Proxy {
+    fn drop(&mut self) {
+        self.serving.abort();
+    }
+}
+
+impl Proxy {
+    /// `login` is `user:password`.
+    pub async fn start(login: Option<&str>) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let asked = Arc::<Mutex<Vec<String>>>::default();
+        let count = Arc::clone(&asked);
+        let wanted =
+            login.map(|login| format!("Proxy-Authorization: Basic {}\r\n", BASE64_STANDARD.encode(login)));
+        let serving = tokio::spawn(async move {
+            while let Ok((stream, _)) = listener.accept().await {
+                tokio::spawn(tunnelled(stream, wanted.clone(), Arc::clone(&count)));
+            }
+        });
+        Self { address, asked, serving }
+    }
+
+    /// Where it was asked to go since the last time, in order.
+    pub fn asked(&self) -> Vec<String> {
+        std::mem::take(&mut *self.asked.lock().unwrap())
+    }
+}
+
+/// Consents to every port but 1, then copies.
+async fn tunnelled(mut stream: TcpStream, wanted: Option<String>, asked: Arc<Mutex<Vec<String>>>) {
+    let mut head = Vec::new();
+    while !head.ends_with(b"\r\n\r\n") {
+        let Ok(byte) = stream.read_u8().await else { return };
+        head.push(byte);
+    }
+    let head = String::from_utf8(head).unwrap();
+    let target = head.strip_prefix("CONNECT ").unwrap().split(' ').next().unwrap();
+    asked.lock().unwrap().push(target.to_owned());
+    let port = target.rsplit_once(':').unwrap().1;
+    let refusal = if wanted.is_some_and(|wanted| !head.contains(&wanted)) {
+        "407 Proxy Authentication Required"
+    } else if port == "1" {
+        "403 Forbidden"
+    } else {
+        let mut behind = TcpStream::connect(format!("127.0.0.1:{port}")).await.unwrap();
+        stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await.unwrap();
+        let _either_side_left = tokio::io::copy_bidirectional(&mut stream, &mut behind).await;
+        return;
+    };
+    stream.write_all(format!("HTTP/1.1 {refusal}\r\n\r\n").as_bytes()).await.unwrap();
+}

@@ -1,0 +1,77 @@
+//! A gateway with a backend of every schema, all of them at one simulator.
+
+use super::google::TokenEndpoint;
+use super::manifest::{GATEWAY, KeyOf, anthropic, backend, key, openai, route, rule};
+use super::{Gateway, Simulator};
+
+/// The pair of keys that requests for Amazon are signed with.
+const AMAZONS_KEY: &str = "AKIATEST:a+secret/that=signs";
+
+/// What a test has running.
+pub struct Bed {
+    pub simulator: Simulator,
+    pub gateway: Gateway,
+    _tokens: TokenEndpoint,
+}
+
+/// Models are served by the backends of these names: `openai`, `azure`, `anthropic`, `vertex`, `gemini` (by a key),
+/// `claude-gcp`, `bedrock`, `claude-aws`, `openai-aws`, `cohere`, `typesafe`; of several, the first is asked first. `more` are
+/// further resources.
+pub async fn bed(models: &[(&str, &str)], more: &str) -> Bed {
+    let simulator = Simulator::start(&["--aws-key", AMAZONS_KEY]).await;
+    let tokens = TokenEndpoint::start(3_600).await;
+    let address = simulator.address();
+    let keyed = |name, schema, of| backend(name, schema, &address) + &key(name, of, "key-of-the-backend");
+    let rules = models.iter().map(|(model, backends)| {
+        let names = backends.split(' ').enumerate();
+        let backends: Vec<_> =
+            names.map(|(priority, name)| format!("{{name: {name}, priority: {priority}}}")).collect();
+        rule(model, &backends.join(", "), "")
+    });
+    let rules: String = rules.collect();
+    let manifest = GATEWAY.to_owned()
+        + &openai("openai", &address)
+        + &anthropic("anthropic", &address)
+        + &keyed("azure", "{name: AzureOpenAI, version: \"2025-01-01\"}", KeyOf::Azure)
+        + &keyed("gemini", "{name: GCPVertexAI, prefix: v1beta}", KeyOf::OpenAi)
+        + &keyed("cohere", "{name: Cohere}", KeyOf::OpenAi)
+        + &keyed("typesafe", "{name: TypeSafe}", KeyOf::OpenAi)
+        + &backend("vertex", "{name: GCPVertexAI}", &address)
+        + &backend("claude-gcp", "{name: GCPAnthropic}", &address)
+        + &backend("bedrock", "{name: AWSBedrock}", &address)
+        + &backend("claude-aws", "{name: AWSAnthropic}", &address)
+        + &backend("openai-aws", "{name: AWSOpenAI}", &address)
+        + &tokens.policy(&["vertex", "claude-gcp"], "")
+        + &amazon(&["bedrock", "claude-aws", "openai-aws"])
+        + more
+        + &route("all", "", &rules);
+    let gateway = Gateway::start(&manifest).await;
+    Bed { simulator, gateway, _tokens: tokens }
+}
+
+fn amazon(backends: &[&str]) -> String {
+    let (id, secret) = AMAZONS_KEY.split_once(':').unwrap();
+    let target =
+        |name| format!("  - {{group: aigateway.envoyproxy.io, kind: AIServiceBackend, name: {name}}}\n");
+    let targets = backends.iter().map(target).collect::<Vec<_>>().concat();
+    format!(
+        "---
+apiVersion: v1
+kind: Secret
+metadata: {{name: amazon}}
+stringData:
+  credentials: |
+    [default]
+    aws_access_key_id = {id}
+    aws_secret_access_key = {secret}
+---
+apiVersion: aigateway.envoyproxy.io/v1beta1
+kind: BackendSecurityPolicy
+metadata: {{name: amazon}}
+spec:
+  type: AWSCredentials
+  awsCredentials: {{region: us-east-1, credentialsFile: {{secretRef: {{name: amazon}}}}}}
+  targetRefs:
+{targets}"
+    )
+}

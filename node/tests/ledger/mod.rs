@@ -1,0 +1,96 @@
+//! The questions that people ask the ledger, asked of real nodes by the commands.
+
+mod explain;
+mod monitoring;
+mod volumes;
+
+use std::sync::{Arc, Mutex};
+
+use serde_json::Value;
+
+use tollgate_harness::cluster::Cluster;
+use tollgate_harness::desk::Desk;
+use tollgate_harness::{Answer, Ask, Gateway, Process, Simulator, until};
+
+/// Three nodes with `company.yaml`. Its Anthropic backend always fails.
+struct Company {
+    cluster: Cluster,
+    _providers: (Simulator, Desk),
+    /// The `traceparent` of each call to that backend.
+    parents: Arc<Mutex<Vec<String>>>,
+}
+
+impl Company {
+    async fn start(more: &[(&str, &str)]) -> Self {
+        let (simulator, parents) = (Simulator::start(&[]).await, Arc::new(Mutex::new(Vec::new())));
+        let seen = Arc::clone(&parents);
+        let down = Desk::open(move |asked| {
+            seen.lock().unwrap().extend(asked.header("traceparent").map(str::to_owned));
+            (503, "{}".to_owned())
+        })
+        .await;
+        let (openai, anthropic) = (format!("http://{}/v1", simulator.address()), down.url());
+        let usual = [
+            ("OPENAI_API_KEY", "any"),
+            ("OPENAI_BASE_URL", &openai),
+            ("ANTHROPIC_API_KEY", "any"),
+            ("ANTHROPIC_BASE_URL", &anthropic),
+            ("ALICE_KEY", "sk-alice"),
+            ("BOB_KEY", "sk-bob"),
+        ];
+        let cluster = Cluster::with(include_str!("company.yaml"), &[&usual, more].concat()).await;
+        for node in cluster.running() {
+            eventually(node, "explain --consumer bob --model assistant", "Admitted").await;
+        }
+        Self { cluster, _providers: (simulator, down), parents }
+    }
+
+    fn node(&self, place: usize) -> &Gateway {
+        self.cluster.nodes[place].as_ref().unwrap()
+    }
+
+    /// Asks until the answer has this status: a busy machine may leave a cluster without a leader for a moment.
+    async fn call(&self, place: usize, ask: &Ask, status: u16) -> Answer {
+        until("an answer", async || {
+            Some(self.node(place).send(ask).await).filter(|answer| answer.status == status)
+        })
+        .await
+    }
+}
+
+fn chat(who: &str, model: &str) -> Ask {
+    Ask::chat(model).with("max_tokens", 20).header("authorization", &format!("Bearer sk-{who}"))
+}
+
+/// A command's exit code, and what it printed with single spaces.
+async fn typed(node: &Gateway, command: &str) -> (i32, String) {
+    let variables = [("TOLLGATE_ADMIN", &*node.admin.address.to_string()), ("USER", "zoë")];
+    let (code, text) = Process::run(&command.split(' ').collect::<Vec<_>>(), &variables).await;
+    (code, text.split(' ').filter(|word| !word.is_empty()).collect::<Vec<_>>().join(" "))
+}
+
+/// The same, as soon as it prints these words.
+async fn eventually(node: &Gateway, command: &str, words: &str) -> (i32, String) {
+    let mut last = String::new();
+    until(&format!("`{words}` from `{command}`"), async || {
+        let (code, text) = typed(node, command).await;
+        if std::mem::replace(&mut last, text.clone()) != text {
+            println!("$ {command}\n{text}");
+        }
+        text.contains(words).then_some((code, text))
+    })
+    .await
+}
+
+/// A server that keeps the JSON which it is sent, after it has refused so many calls.
+async fn receiver(refusals: usize) -> (Desk, impl Fn() -> Vec<Value>) {
+    let bodies = Arc::new(Mutex::new(Vec::<Value>::new()));
+    let kept = Arc::clone(&bodies);
+    let desk = Desk::open(move |asked| {
+        let mut kept = kept.lock().unwrap();
+        kept.extend(serde_json::from_str(&asked.body).ok());
+        (if kept.len() > refusals { 200 } else { 503 }, "{}".to_owned())
+    })
+    .await;
+    (desk, move || bodies.lock().unwrap().iter().skip(refusals).cloned().collect())
+}
