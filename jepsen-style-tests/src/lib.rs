@@ -4,6 +4,7 @@
 
 pub mod efficiency;
 pub mod model;
+mod planted;
 pub mod properties;
 pub mod raft_sim;
 pub mod real;

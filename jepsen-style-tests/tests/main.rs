@@ -7,3 +7,12 @@ mod raft_sim;
 mod real;
 mod sim;
 mod tidy;
+
+/// Whether this build has planted faults. If not, reports `test` as skipped.
+fn has_planted_faults(test: &str) -> bool {
+    let built = cfg!(feature = "planted-faults");
+    if !built {
+        tollgate_harness::skip::skip(test, "this build has no planted faults", "--features planted-faults");
+    }
+    built
+}

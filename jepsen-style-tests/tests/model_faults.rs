@@ -35,6 +35,9 @@ fn hush() {
 
 #[test]
 fn every_planted_fault_breaks_a_promise() {
+    if !crate::has_planted_faults("model_faults") {
+        return;
+    }
     hush();
     // How fast answers come is known to the simulator alone, and only it has real wallets.
     for fault in ALL.into_iter().filter(|fault| ![Fault::EndedTooLate, Fault::LimitByHearsay].contains(fault))
@@ -50,6 +53,9 @@ fn every_planted_fault_breaks_a_promise() {
 /// The tighter promises see most faults before anything is lost. The one that counts sees them, too.
 #[test]
 fn faults_that_lose_money_are_seen_as_money_lost() {
+    if !crate::has_planted_faults("model_faults") {
+        return;
+    }
     hush();
     for fault in [
         Fault::ReturnedTwice,

@@ -63,6 +63,9 @@ const NOTICED_WITHIN: [(Planted, u64); ALL.len()] = [
 
 #[test]
 fn every_planted_fault_is_noticed() {
+    if !crate::has_planted_faults("raft_sim") {
+        return;
+    }
     for (planted, most) in NOTICED_WITHIN {
         let found = Campaign { seeds: 0..most, planted: Some(planted), threads: THREADS }.run(1);
         assert!(!found.failed.is_empty(), "{planted:?} was not noticed within {most} seeds");

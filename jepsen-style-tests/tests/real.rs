@@ -74,15 +74,39 @@ fn operators_break_no_promise() {
     );
 }
 
-#[test]
-fn every_planted_bug_is_caught() {
-    for (line, promise) in [
-        ("--planted AcknowledgedEarly --seconds 40 --seed 3 --faults partition", "current means current"),
-        ("--planted StaleRead --seconds 40 --seed 3 --faults partition", "current means current"),
-        ("--planted SequenceUnchecked --seconds 35 --faults none --distance 200", "the ledger is true"),
-        ("--planted LimitByHearsay --seconds 35 --faults none", "nothing is overspent"),
-    ] {
-        let Some(printed) = run(line, &[]) else { return };
-        assert!(printed.contains(&format!("BROKEN {promise}")), "{line}");
+fn breaks(line: &str, promise: &str) {
+    if !crate::has_planted_faults("real") {
+        return;
     }
+    let Some(printed) = run(line, &[]) else { return };
+    assert!(printed.contains(&format!("BROKEN {promise}")), "{line}");
+}
+
+#[test]
+fn planted_early_acknowledgement_is_caught() {
+    breaks("--planted AcknowledgedEarly --seconds 40 --seed 3 --faults partition", "current means current");
+}
+
+#[test]
+fn planted_stale_read_is_caught() {
+    breaks("--planted StaleRead --seconds 40 --seed 3 --faults partition", "current means current");
+}
+
+#[test]
+fn planted_duplicate_batch_is_caught() {
+    breaks("--planted SequenceUnchecked --seconds 35 --faults none --distance 200", "the ledger is true");
+}
+
+#[test]
+fn planted_spending_without_a_lease_is_caught() {
+    breaks("--planted LimitByHearsay --seconds 35 --faults none", "nothing is overspent");
+}
+
+#[test]
+fn the_version_says_whether_faults_are_planted() {
+    let Ok(output) = Command::new(tollgate_harness::binary()).arg("--version").output() else {
+        return skip::skip("real::version", "`tollgate` is not built", "--workspace");
+    };
+    let version = String::from_utf8_lossy(&output.stdout);
+    assert_eq!(version.contains("planted faults"), cfg!(feature = "planted-faults"), "{version}");
 }

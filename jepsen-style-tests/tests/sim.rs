@@ -58,6 +58,9 @@ const NOTICED_WITHIN: [(Fault, u64); ALL.len()] = [
 
 #[test]
 fn every_planted_fault_is_noticed() {
+    if !crate::has_planted_faults("sim") {
+        return;
+    }
     for fault in ALL {
         let (_, most) = NOTICED_WITHIN.iter().find(|(one, _)| *one == fault).expect("each fault has its row");
         let found = Campaign { seeds: 0..*most, events: EVENTS, fault: Some(fault), threads: THREADS }.run(1);

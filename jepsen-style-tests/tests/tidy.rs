@@ -88,15 +88,16 @@ fn nothing_is_left_unfinished() {
     check("finished work only", &unfinished.collect::<Vec<_>>());
 }
 
-/// A file under `src/` that no `mod` names is never compiled, and so never checked.
+/// A file under `src/` or `tests/` that no `mod` names is never compiled, and so never checked.
 #[test]
 fn no_file_is_dead() {
     let sources = sources();
     let dead = sources.iter().filter_map(|(path, _)| {
-        let stem = path.file_stem()?.to_str()?;
-        let folder = path.parent()?;
-        let under_src = path.components().any(|part| part.as_os_str() == "src");
-        if !under_src || ["main", "lib", "mod"].contains(&stem) || folder.ends_with("bin") {
+        let module = if path.ends_with("mod.rs") { path.parent()? } else { path };
+        let stem = module.file_stem()?.to_str()?;
+        let folder = module.parent()?;
+        let is_module = path.strip_prefix(root()).ok()?.iter().any(|part| part == "src" || part == "tests");
+        if !is_module || ["main", "lib"].contains(&stem) || folder.ends_with("bin") {
             return None;
         }
         let declaration = format!("mod {stem};");
@@ -137,4 +138,15 @@ fn ratelimit_and_api_know_nothing_of_each_other() {
         let manifest = fs::read_to_string(root().join(one).join("Cargo.toml")).expect("a manifest");
         assert!(!manifest.contains(other), "{one} must not depend on {other}");
     }
+}
+
+/// Cargo unifies features across a workspace build, so one dependency that asked for the faults would put them in `tollgate`.
+#[test]
+fn no_default_build_has_planted_faults() {
+    let mut tree = std::process::Command::new(env!("CARGO"));
+    tree.args(["tree", "--workspace", "--frozen", "--depth", "0", "--format", "{p} [{f}]"]);
+    let output = tree.current_dir(root()).output().expect("cargo runs");
+    let packages = String::from_utf8_lossy(&output.stdout);
+    assert!(packages.contains("tollgate-cluster"), "{}", String::from_utf8_lossy(&output.stderr));
+    assert!(!packages.contains("planted-faults"), "{packages}");
 }

@@ -25,9 +25,16 @@ pub(crate) const DEFAULT_CLUSTER: &str = "127.0.0.1:1976";
 /// Classes of this one are ours.
 const DEFAULT_CONTROLLER: &str = "tollgate.dev/gateway";
 
+/// What `--version` prints after the name.
+const VERSION: &str = if tollgate_cluster::planted::COMPILED_IN {
+    concat!(env!("CARGO_PKG_VERSION"), " (test build with planted faults: do not deploy)")
+} else {
+    env!("CARGO_PKG_VERSION")
+};
+
 /// An AI gateway: one endpoint for all models, with failover, metering and true limits.
 #[derive(Debug, Parser)]
-#[command(name = "tollgate", version, arg_required_else_help = true)]
+#[command(name = "tollgate", version = VERSION, arg_required_else_help = true)]
 pub(crate) struct Cli {
     #[command(subcommand)]
     pub(crate) command: Command,

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use serde::{Serialize, Serializer};
 use tollgate_ratelimit::budget::{Budget, Enforcement, OnExhausted};
 use tollgate_ratelimit::cover::Cover;
-use tollgate_ratelimit::fault::{Fault, plant};
+use tollgate_ratelimit::fault::Fault;
 use tollgate_ratelimit::ledger::command::{Batch, NodeId, SessionId};
 use tollgate_ratelimit::ledger::outcome::{Answer, Outcome, Unfinished};
 use tollgate_ratelimit::time::Timestamp;
@@ -125,9 +125,9 @@ impl World {
     pub(super) fn apply(&mut self, command: &Command, at: Timestamp, fault: Option<Fault>) -> Outcome {
         let before = self.ledger.now();
         let ledger = Arc::make_mut(&mut self.ledger);
-        plant(fault);
+        crate::planted::plant(fault);
         let applied = catch_unwind(AssertUnwindSafe(|| ledger.apply(command, at)));
-        plant(None);
+        crate::planted::plant(None);
         if self.ledger.now() < before {
             self.wrong = Some(Wrong::Backwards);
         }

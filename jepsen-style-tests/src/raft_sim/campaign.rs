@@ -106,7 +106,9 @@ impl Campaign {
     /// What failed, and how to see it again.
     pub fn replay(&self, failed: &Failed) -> String {
         let Failed { seed, violated } = failed;
-        let fault = self.planted.map_or(String::new(), |planted| format!(" -- --fault {planted:?}"));
+        let fault = self
+            .planted
+            .map_or(String::new(), |planted| format!(" --features planted-faults -- --fault {planted:?}"));
         format!(
             "seed {seed} failed: {violated}\n  again: SEED={seed} cargo run -p tollgate-jepsen --bin raft-sim{fault}"
         )
@@ -128,6 +130,7 @@ fn range(text: &str) -> Result<Range<u64>, String> {
 }
 
 fn named(name: &str) -> Result<Planted, String> {
+    crate::planted::require()?;
     let found = ALL.into_iter().find(|planted| format!("{planted:?}") == name);
     found.ok_or_else(|| format!("expected one of {ALL:?}, {name} came"))
 }

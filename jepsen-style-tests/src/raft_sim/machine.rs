@@ -32,7 +32,9 @@ pub(super) fn place(world: &World, node: u64) {
             ..Machine::default()
         };
         match world.planted {
-            Some(Planted::AcknowledgeBeforeDurable) => machine.log.acknowledge_before_durable(),
+            Some(Planted::AcknowledgeBeforeDurable) => {
+                crate::planted::acknowledge_before_durable(&machine.log)
+            }
             Some(Planted::SnapshotUnsynced) => machine.snapshots.forget_syncs(),
             Some(Planted::NoDeduplication | Planted::IdUsedAgain) | None => {}
         }

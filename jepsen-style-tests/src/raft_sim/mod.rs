@@ -33,7 +33,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use openraft::AsyncRuntime;
 use openraft_rt_sim::SimRuntime;
-use tollgate_ratelimit::fault::{self, Fault};
+use tollgate_ratelimit::fault::Fault;
 
 use self::world::World;
 use crate::properties::Violated;
@@ -100,11 +100,11 @@ pub struct Figures {
 
 /// Runs a seed to its end, or to the first promise that does not hold. A panic is a violation as well.
 pub fn run(seed: u64, planted: Option<Planted>) -> Report {
-    fault::plant((planted == Some(Planted::NoDeduplication)).then_some(Fault::SequenceUnchecked));
+    crate::planted::plant((planted == Some(Planted::NoDeduplication)).then_some(Fault::SequenceUnchecked));
     let world = World::new(seed, planted);
     let mut runtime = SimRuntime::with_seed(seed);
     let ran = catch_unwind(AssertUnwindSafe(|| runtime.block_on(drive(&world))));
-    fault::plant(None);
+    crate::planted::plant(None);
     if let Err(panic) = ran {
         let text = panic.downcast_ref::<String>().cloned();
         let text = text.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned()));

@@ -100,6 +100,15 @@ pub(super) fn binary(asked: Option<&Path>) -> Result<PathBuf, String> {
     found.map_err(|error| format!("{}: {error}; `cargo build -p tollgate` makes it", path.display()))
 }
 
+/// Rejects `--planted` for a binary that would ignore it.
+pub(super) fn require_planted_faults(binary: &Path) -> Result<(), String> {
+    let version = said(&binary.to_string_lossy(), "--version").unwrap_or_default();
+    if version.contains("planted faults") {
+        return Ok(());
+    }
+    Err(format!("{}: {}", binary.display(), crate::planted::NOT_BUILT))
+}
+
 /// A folder without files: those of another run would be read as data of this one.
 pub(super) fn folder(asked: Option<PathBuf>, process: &str) -> Result<PathBuf, String> {
     let path = asked.unwrap_or_else(|| std::env::temp_dir().join(format!("tollgate-real-{process}")));

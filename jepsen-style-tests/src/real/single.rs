@@ -22,6 +22,9 @@ pub(super) fn outside_of() -> Option<String> {
 }
 
 pub(super) async fn outside(wish: &Wish, plan: &Plan, out: &Path) -> Result<u8, String> {
+    if let (Some(binary), Some(_)) = (&wish.binary, &wish.planted) {
+        machine::require_planted_faults(binary)?;
+    }
     // From here on a signal ends the run, and not this process before it has tidied up.
     let mut signals = Signals::new()?;
     let process = std::process::id().to_string();

@@ -72,6 +72,7 @@ fn range(text: &str) -> Result<Range<u64>, String> {
 }
 
 fn named(name: &str) -> Result<Fault, String> {
+    crate::planted::require()?;
     let found = fault::ALL.into_iter().find(|fault| format!("{fault:?}") == name);
     found.ok_or_else(|| format!("expected one of {:?}, {name} came", fault::ALL))
 }

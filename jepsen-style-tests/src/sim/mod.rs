@@ -33,7 +33,7 @@ pub mod world;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use tollgate_ratelimit::fault::{self, Fault};
+use tollgate_ratelimit::fault::Fault;
 
 use self::plan::Plan;
 use self::world::{Figures, World};
@@ -68,12 +68,12 @@ pub enum Tracing {
 
 /// Runs a plan to its end, or to the first promise that does not hold. A panic is a violation as well.
 pub fn run(plan: &Plan, planted: Option<Fault>, tracing: Tracing) -> Report {
-    fault::plant(None);
+    crate::planted::plant(None);
     let mut world = World::new(plan);
     if tracing == Tracing::On {
         world.trace = Some(Vec::new());
     }
-    fault::plant(planted);
+    crate::planted::plant(planted);
     let mut events = 0;
     let ran = catch_unwind(AssertUnwindSafe(|| drive(&mut world, &mut events)));
     let violated = match ran {
@@ -84,7 +84,7 @@ pub fn run(plan: &Plan, planted: Option<Fault>, tracing: Tracing) -> Report {
             Some(Violated::new("no panic", text.unwrap_or_default()))
         }
     };
-    fault::plant(None);
+    crate::planted::plant(None);
     Report { events, violated, figures: world.figures, trace: world.trace.take().unwrap_or_default() }
 }
 

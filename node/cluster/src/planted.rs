@@ -2,6 +2,9 @@
 //! feature `planted-faults` has the one that `TOLLGATE_PLANTED_FAULT` names: one of these, or one of the quota core's. Without the
 //! feature all of this is the constant `false`.
 
+/// Whether this build contains the faults.
+pub const COMPILED_IN: bool = cfg!(feature = "planted-faults");
+
 /// A guard that can be taken away.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Planted {

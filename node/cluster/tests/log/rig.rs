@@ -100,9 +100,7 @@ fn command(name: &str, arguments: &[&str]) -> Result<(), String> {
 
 /// Says that a trial did not run, and what it needs.
 pub(crate) fn skip(trial: &str, reason: &str) {
-    say(&format!(
-        "SKIPPED: {trial}: {reason}\n         to run it: root, loop devices, mkfs.ext4 and fsfreeze"
-    ));
+    tollgate_harness::skip::skip(trial, reason, "root, loop devices, mkfs.ext4 and fsfreeze");
 }
 
 /// Past the harness's capture.

@@ -1,0 +1,30 @@
+//! Switches planted faults on. In a build without them, asking for one panics: the run would otherwise pass and prove nothing.
+
+use tollgate_cluster::engine::memory::MemoryDisk;
+use tollgate_ratelimit::fault::Fault;
+
+/// The error for a build without planted faults.
+pub(crate) const NOT_BUILT: &str = "planted faults need a build with `--features planted-faults`";
+
+/// Plants a fault of the quota core on this thread, or removes it.
+pub(crate) fn plant(fault: Option<Fault>) {
+    assert!(fault.is_none() || cfg!(feature = "planted-faults"), "{NOT_BUILT}");
+    #[cfg(feature = "planted-faults")]
+    tollgate_ratelimit::fault::plant(fault);
+}
+
+/// Makes `disk` acknowledge writes before they are durable.
+#[cfg(feature = "planted-faults")]
+pub(crate) fn acknowledge_before_durable(disk: &MemoryDisk) {
+    disk.acknowledge_before_durable();
+}
+
+#[cfg(not(feature = "planted-faults"))]
+pub(crate) fn acknowledge_before_durable(_disk: &MemoryDisk) {
+    panic!("{NOT_BUILT}");
+}
+
+/// Rejects the `--fault` option in a build without planted faults.
+pub(crate) fn require() -> Result<(), String> {
+    if cfg!(feature = "planted-faults") { Ok(()) } else { Err(NOT_BUILT.to_owned()) }
+}
