@@ -2,7 +2,6 @@
 //! and nothing else; and nodes that are started as it starts them become one cluster, and stay one.
 
 use std::collections::BTreeSet;
-use std::net::{Ipv4Addr, TcpListener};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -74,7 +73,7 @@ async fn what_it_renders_is_taken_by_an_api_server() {
             }
         }
         println!("{values}: {taken:?}");
-        for kind in ["Secret", "Service", "GatewayClass"] {
+        for kind in ["Secret", "Service", "GatewayClass", "StatefulSet", "ClusterRole"] {
             assert!(taken.contains(kind), "{kind} was not tried: {taken:?}");
         }
     }
@@ -192,8 +191,7 @@ async fn pods_become_one_cluster_and_a_founder_without_its_volume_joins_it() {
         }
     };
     kubernetes.apply("apiVersion: v1\nkind: Secret\nmetadata: {name: tg-join}\n");
-    let free = [(); 4].map(|()| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap());
-    let [zero, one, two, new] = free.map(|listener| listener.local_addr().unwrap().port());
+    let [zero, one, two, new] = [(); 4].map(|()| tollgate_harness::ports::reserve());
     let ports = [zero, one, two];
     let data = [(); 4].map(|()| tempfile::tempdir().unwrap());
     let [first, second, third, fresh] = [0, 1, 2, 3].map(|at: usize| data[at].path().to_str().unwrap());

@@ -19,7 +19,7 @@ const KEY: &str = "sk-closed";
 
 /// A port that nobody has now.
 fn free_port() -> u16 {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
+    tollgate_harness::ports::reserve()
 }
 
 fn gateway(name: &str, listeners: &str) -> String {

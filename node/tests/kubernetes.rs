@@ -274,7 +274,7 @@ async fn the_next_leader_follows_on_and_takes_nothing_away_that_is_there() {
 /// How long it takes from a word to the API server until every node serves by it. A command of its own, since it takes a
 /// minute: `cargo test -p tollgate --test integration kubernetes:: -- --ignored --nocapture`.
 #[tokio::test]
-#[ignore = "prints figures"]
+#[ignore = "long campaign: measures how fast 2,000 routes propagate"]
 async fn two_thousand_routes_are_served() {
     const AT_ONCE: usize = 2_000;
     let Some(kubernetes) = started("two_thousand_routes_are_served").await else { return };

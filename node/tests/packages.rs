@@ -3,7 +3,7 @@
 use tollgate_harness::skip;
 
 use std::io::{Read as _, Write as _};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -43,7 +43,7 @@ impl Drop for Running {
 
 /// Starts a node as `command` does, and asks it.
 fn answers(command: &mut Command, data: &str) {
-    let free = || TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let free = || SocketAddr::from(([127, 0, 0, 1], tollgate_harness::ports::reserve()));
     let doors: [SocketAddr; 3] = [free(), free(), free()];
     let named = ["--listen", "--admin", "--cluster"].into_iter().zip(doors.map(|door| door.to_string()));
     command.arg("run").args(["--data", data]).env_clear().env("PATH", "/usr/bin:/bin");

@@ -5,9 +5,9 @@ use std::ffi::OsStr;
 use std::fmt::Write as _;
 use std::fs;
 use std::io::Write as _;
-use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::time::Duration;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD as BASE64;
@@ -15,26 +15,43 @@ use kube::config::{KubeConfigOptions, Kubeconfig};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::{Ask, Client, Process, until};
+use super::programs::{from_conda_forge, on_path};
+use super::{Ask, Client, Process, ports, until};
 
-/// A folder with kube-apiserver, etcd and kubectl.
-const FOLDER: &str = "TOLLGATE_TEST_KUBE";
-/// What else tells where they are, one by one.
+/// envtest's variable for a folder with kube-apiserver, etcd and kubectl.
+const FOLDER: &str = "KUBEBUILDER_ASSETS";
+/// Installed if a program is neither named by a variable nor on `PATH`.
+const PACKAGES: [&str; 3] = ["kubernetes-server=1.34.3", "kubernetes-client=1.34.3", "etcd=3.4.16"];
+/// envtest's variables for single programs.
 const ONE_BY_ONE: [(&str, &str); 3] = [
     ("kube-apiserver", "TEST_ASSET_KUBE_APISERVER"),
     ("etcd", "TEST_ASSET_ETCD"),
     ("kubectl", "TEST_ASSET_KUBECTL"),
 ];
 /// What a test that is skipped needs.
-pub const NEEDS: &str = "kube-apiserver, etcd and kubectl in a folder that TOLLGATE_TEST_KUBE names";
+pub const NEEDS: &str = "kube-apiserver, etcd and kubectl on PATH or in KUBEBUILDER_ASSETS, or micromamba";
 /// Kinds of others, which no `tollgate crds` prints.
 const OTHERS: &str = include_str!("kubernetes_kinds.yaml");
 const TOKEN: &str = "a-token-of-the-tests";
 /// Of a user who may do little.
 const LITTLE_TOKEN: &str = "another-token-of-the-tests";
-/// Who may do what: user, verb, group, resource. No Secrets.
-const LITTLE: &str = "little * aigateway.envoyproxy.io *\nlittle * tollgate.dev *\nlittle * gateway.networking.k8s.io *\n\
-                      little * gateway.envoyproxy.io *\nlittle * core configmaps\n";
+/// That user's role: no Secrets, Services or Pods.
+const LITTLE: &str = "\
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata: {name: little}
+rules:
+- apiGroups: [aigateway.envoyproxy.io, tollgate.dev, gateway.networking.k8s.io, gateway.envoyproxy.io]
+  resources: ['*']
+  verbs: ['*']
+- {apiGroups: [''], resources: [configmaps], verbs: ['*']}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata: {name: little}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: little}
+subjects: [{apiGroup: rbac.authorization.k8s.io, kind: User, name: little}]
+";
 
 /// Where the programs are.
 struct Programs {
@@ -60,7 +77,10 @@ impl Programs {
         let find = |(program, variable): (&str, &str)| {
             let named = std::env::var_os(variable).filter(|path| !path.is_empty()).map(PathBuf::from);
             let path = named.or_else(|| Some(folder.as_ref()?.join(program)));
-            let path = path.ok_or_else(|| format!("neither {FOLDER} nor {variable} is set"))?;
+            let path = path.map_or_else(|| on_path(program), Ok).or_else(|missing| {
+                let installed = from_conda_forge("kubernetes", &PACKAGES);
+                installed.map(|folder| folder.join(program)).map_err(|error| format!("{missing}; {error}"))
+            })?;
             path.is_file().then_some(path.clone()).ok_or_else(|| format!("{} is not there", path.display()))
         };
         let [server, etcd, kubectl] = ONE_BY_ONE.map(find);
@@ -73,7 +93,7 @@ impl Kubernetes {
     pub async fn start() -> Result<Self, String> {
         let programs = Programs::find()?;
         let folder = tempfile::tempdir().unwrap();
-        let [clients, peers, port] = free_ports();
+        let [clients, peers, port] = [(); 3].map(|()| ports::reserve());
         let url = |port: u16| format!("http://127.0.0.1:{port}");
         let (clients, peers) = (url(clients), url(peers));
         let data = folder.path().join("etcd");
@@ -88,7 +108,9 @@ impl Kubernetes {
             .unwrap();
         let tokens = format!("{TOKEN},admin,1,\"system:masters\"\n{LITTLE_TOKEN},little,2\n");
         fs::write(folder.path().join("tokens"), tokens).unwrap();
-        fs::write(folder.path().join("policy"), LITTLE).unwrap();
+        let identity = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+        fs::write(folder.path().join("server.crt"), identity.cert.pem()).unwrap();
+        fs::write(folder.path().join("server.key"), identity.signing_key.serialize_pem()).unwrap();
         let mut kubernetes =
             Self { programs, folder, database: etcd, etcd: Client::new(&clients), port, server: None };
         kubernetes.resume().await;
@@ -103,6 +125,7 @@ impl Kubernetes {
 
     /// The same for somebody who may see no Secrets.
     pub fn kubeconfig_without_secrets(&self) -> String {
+        self.apply(LITTLE);
         let all = fs::read_to_string(self.path("kubeconfig")).unwrap();
         fs::write(self.path("little"), all.replace(TOKEN, LITTLE_TOKEN)).unwrap();
         self.path("little").to_str().unwrap().to_owned()
@@ -119,9 +142,16 @@ impl Kubernetes {
         let server = Command::new(&self.programs.server)
             .args(["--etcd-servers", &etcd, "--bind-address", "127.0.0.1"])
             .args(["--secure-port", &self.port.to_string()])
-            .args(["--cert-dir".as_ref(), self.path("certificates").as_os_str()])
-            .args(["--token-auth-file".as_ref(), self.path("tokens").as_os_str()])
-            .args(["--policy-file".as_ref(), self.path("policy").as_os_str()])
+            .args(["--tls-cert-file", "server.crt", "--tls-private-key-file", "server.key"])
+            .args(["--token-auth-file", "tokens", "--authorization-mode", "RBAC"])
+            .args(["--service-account-issuer", "https://kubernetes.default.svc"])
+            .args(["--service-account-key-file", "server.crt"])
+            .args(["--service-account-signing-key-file", "server.key"])
+            .args(["--service-cluster-ip-range", "127.96.0.0/24"])
+            .args(["--advertise-address", "127.0.0.1", "--endpoint-reconciler-type", "none"])
+            // No controller manager runs that would create a Pod's service account.
+            .args(["--disable-admission-plugins", "ServiceAccount"])
+            .current_dir(self.folder.path())
             .stdout(Stdio::null())
             .stderr(log(self.folder.path(), "server.log"))
             .spawn()
@@ -131,13 +161,21 @@ impl Kubernetes {
             "apiVersion": "v1", "kind": "Config", "current-context": "test",
             "clusters": [{"name": "test", "cluster": {
                 "server": format!("https://127.0.0.1:{}", self.port),
-                "certificate-authority": self.path("certificates/apiserver.crt"),
+                "certificate-authority": self.path("server.crt"),
             }}],
             "users": [{"name": "test", "user": {"token": TOKEN}}],
             "contexts": [{"name": "test", "context": {"cluster": "test", "user": "test"}}],
         });
         fs::write(self.path("kubeconfig"), config.to_string()).unwrap();
-        until("an API server", async || self.try_kubectl(&["get", "--raw", "/readyz"], "").ok()).await;
+        // Polling with kubectl would cost more CPU than the server's start.
+        let client = self.client().await;
+        until("an API server", async || {
+            let exit = self.server.as_mut().unwrap().try_wait().unwrap();
+            assert!(exit.is_none(), "{}", fs::read_to_string(self.path("server.log")).unwrap());
+            tokio::time::sleep(Duration::from_millis(100)).await;
+            client.request_text(http::Request::get("/readyz").body(Vec::new()).unwrap()).await.ok()
+        })
+        .await;
         until("the default namespace", async || self.try_kubectl(&["get", "namespace", "default"], "").ok())
             .await;
     }
@@ -199,6 +237,12 @@ impl Kubernetes {
         self.ask_etcd("compaction", &json!({"revision": deleted["header"]["revision"]})).await;
     }
 
+    /// Writes an object straight to etcd, so that the API server serves it without validating it.
+    pub async fn store(&self, path: &str, object: &Value) {
+        let [key, value] = [format!("/registry{path}"), object.to_string()].map(|text| BASE64.encode(text));
+        self.ask_etcd("put", &json!({"key": key, "value": value})).await;
+    }
+
     async fn ask_etcd(&self, what: &str, question: &Value) -> Value {
         let ask = Ask::post(&format!("/v3/kv/{what}"), question.to_string());
         self.etcd.send(&ask).await.expect(200).json()
@@ -252,10 +296,4 @@ fn end(child: &mut Child) {
 
 fn log(folder: &Path, name: &str) -> Stdio {
     fs::File::options().create(true).append(true).open(folder.join(name)).unwrap().into()
-}
-
-/// Free now; others may take them before they are used, which fails loudly.
-fn free_ports() -> [u16; 3] {
-    let taken = [(); 3].map(|()| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap());
-    taken.map(|listener| listener.local_addr().unwrap().port())
 }

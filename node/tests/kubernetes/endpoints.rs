@@ -3,16 +3,20 @@
 use serde_json::json;
 
 use super::{answered, gateway, gateway_with, route, started};
+use tollgate_harness::kubernetes::Kubernetes;
 use tollgate_harness::manifest::GATEWAY;
 use tollgate_harness::{Ask, Simulator, until};
 
-fn slice(name: &str, (port, ready): (u16, bool)) -> String {
-    format!(
-        "---\napiVersion: discovery.k8s.io/v1\nkind: EndpointSlice\nmetadata: {{name: models-{name}, labels: {{kubernetes.io/service-name: models}}}}\n\
-         addressType: IPv4\nports: [{{name: http, port: {port}, protocol: TCP}}]\n\
-         endpoints: [{{addresses: [127.0.0.1], conditions: {{ready: {ready}, serving: true, terminating: {}}}}}]\n",
-        !ready
-    )
+/// Writes an EndpointSlice. The API server rejects loopback addresses in one, and tests listen nowhere else.
+async fn slice(kubernetes: &Kubernetes, name: &str, (port, ready): (u16, bool)) {
+    let name = format!("models-{name}");
+    let object = json!({
+        "apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "addressType": "IPv4",
+        "metadata": {"name": name, "namespace": "default", "uid": name, "labels": {"kubernetes.io/service-name": "models"}},
+        "ports": [{"name": "http", "port": port, "protocol": "TCP"}],
+        "endpoints": [{"addresses": ["127.0.0.1"], "conditions": {"ready": ready, "serving": true, "terminating": !ready}}],
+    });
+    kubernetes.store(&format!("/endpointslices/default/{name}"), &object).await;
 }
 
 const SERVICE: &str = "---\napiVersion: v1\nkind: Service\nmetadata: {name: models}\nspec:\n  selector: {app: models}\n  \
@@ -27,14 +31,23 @@ async fn requests_go_to_the_endpoints_of_a_service_that_are_ready() {
     let (old, new) = (Simulator::start(&["--no-auth"]).await, Simulator::start(&["--no-auth"]).await);
     let gateway = gateway(&kubernetes).await;
     let all = GATEWAY.to_owned() + SERVICE + &route("all", ("tollgate", "sim", "models"));
-    kubernetes.apply(&(all + &slice("old", (old.port(), true))));
+    slice(&kubernetes, "old", (old.port(), true)).await;
+    kubernetes.apply(&all);
     answered(&gateway.client, "sim", 200).await;
 
     // A rolling update: the new one is ready, and the old one ends while it still answers.
-    kubernetes.apply(&(slice("old", (old.port(), false)) + &slice("new", (new.port(), true))));
+    slice(&kubernetes, "new", (new.port(), true)).await;
     until("requests to the new one", async || {
         gateway.send(&Ask::chat("sim")).await.expect(200);
         (new.asked("sim").await > 0).then_some(())
+    })
+    .await;
+    let revision = async || gateway.shown("/v1/status").await["config"]["revision"].as_u64().unwrap();
+    let with_both = revision().await;
+    slice(&kubernetes, "old", (old.port(), false)).await;
+    until("the next revision", async || {
+        gateway.send(&Ask::chat("sim")).await.expect(200);
+        (revision().await > with_both).then_some(())
     })
     .await;
     let before = old.asked("sim").await;
@@ -45,7 +58,7 @@ async fn requests_go_to_the_endpoints_of_a_service_that_are_ready() {
     let known = gateway.shown("/v1/resources").await.to_string();
     assert!(known.contains("models-new") && !known.contains("others"), "only what is referred to: {known}");
 
-    kubernetes.apply(&slice("new", (new.port(), false)));
+    slice(&kubernetes, "new", (new.port(), false)).await;
     answered(&gateway.client, "sim", 502).await;
 }
 

@@ -1,0 +1,20 @@
+//! Ports for servers that cannot listen on port 0.
+
+use std::net::{Ipv4Addr, TcpListener, UdpSocket};
+use std::ops::Range;
+
+/// Below the ephemeral range, so the kernel never assigns one of these to another socket.
+const PORTS: Range<u16> = 20_000..25_000;
+/// The UDP port this far above a port is its lock across test processes.
+const LOCK_OFFSET: u16 = 5_000;
+
+/// A free loopback port that no other test gets until this process exits.
+pub fn reserve() -> u16 {
+    let reserved = PORTS.into_iter().find_map(|port| {
+        let lock = UdpSocket::bind((Ipv4Addr::LOCALHOST, port + LOCK_OFFSET)).ok()?;
+        TcpListener::bind((Ipv4Addr::LOCALHOST, port)).ok()?;
+        std::mem::forget(lock);
+        Some(port)
+    });
+    reserved.expect("a free port")
+}
