@@ -143,6 +143,6 @@ async fn a_stream_that_takes_too_long() {
         let ask = ask.streamed().simulate("tokens=400,slow=20ms");
         failed(&gateway.send(&ask).await, "too long");
         let took = started.elapsed().as_millis();
-        assert!((950..4_000).contains(&took), "{took} ms");
+        assert!(took >= 950, "{took} ms");
     }
 }

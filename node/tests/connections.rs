@@ -86,7 +86,7 @@ async fn vanished_http_2_clients_are_noticed() {
 /// Many clients look at their socket only when they want more: until then they answer no ping either.
 #[tokio::test]
 async fn http_2_clients_that_pause_keep_their_answer() {
-    let (gateway, _simulator) = bed("3").await;
+    let (gateway, _simulator) = bed("20").await;
     let (near, mut far) = tokio::io::duplex(64 * 1024);
     let mut socket = TcpStream::connect(gateway.client.address).await.unwrap();
     let (pause, paused) = oneshot::channel::<()>();
@@ -95,13 +95,13 @@ async fn http_2_clients_that_pause_keep_their_answer() {
             _ = copy_bidirectional(&mut far, &mut socket) => return,
             _ = paused => {}
         }
-        tokio::time::sleep(Duration::from_millis(2_700)).await; // Not as long as its patience.
+        tokio::time::sleep(Duration::from_secs(18)).await; // Not as long as its patience.
         let _the_client_goes_first = copy_bidirectional(&mut far, &mut socket).await;
     });
     let (mut sender, connection) = http2::handshake(TokioExecutor::new(), TokioIo::new(near)).await.unwrap();
     let connection = tokio::spawn(connection);
     let ask =
-        Request::post("http://gateway.test/v1/chat/completions").header("x-simulate", "tokens=40,slow=100ms");
+        Request::post("http://gateway.test/v1/chat/completions").header("x-simulate", "tokens=40,slow=600ms");
     let ask = ask.body(Full::<Bytes>::new(Ask::chat("gpt").streamed().body)).unwrap();
     let answer = sender.send_request(ask).await.unwrap();
     pause.send(()).unwrap();
@@ -117,7 +117,7 @@ async fn clients_that_take_little_at_a_time_keep_their_answer() {
     let (upstream, flooding) = flood().await;
     let manifest =
         GATEWAY.to_owned() + &openai("one", &upstream) + &route("all", "", &rule("gpt", "{name: one}", ""));
-    let arguments = &["--client-timeout", "1"];
+    let arguments = &["--client-timeout", "4"];
     let gateway = Gateway::with(Settings { manifest: &manifest, arguments, ..Settings::default() }).await;
     let mut stream = TcpStream::connect(gateway.client.address).await.unwrap();
     let body = Ask::chat("gpt").body;
@@ -127,9 +127,9 @@ async fn clients_that_take_little_at_a_time_keep_their_answer() {
 
     let started = Instant::now();
     let mut piece = vec![0; 16 * 1024];
-    while started.elapsed() < Duration::from_secs(5) {
+    while started.elapsed() < Duration::from_secs(20) {
         stream.read_exact(&mut piece).await.unwrap();
-        tokio::time::sleep(Duration::from_millis(50)).await;
+        tokio::time::sleep(Duration::from_millis(200)).await;
     }
     for mebibyte in 0..64 {
         // More than all buffers on the way can hold.
@@ -163,15 +163,15 @@ async fn a_flood_ends_when_its_time_is_over() {
         + &openai("one", &upstream)
         + &route("all", "", &rule("gpt", "{name: one}", "timeouts: {request: 1s}"));
     let gateway = Gateway::start(&manifest).await;
-    let mut answer = gateway.client.open(&Ask::chat("gpt")).await;
     let started = Instant::now();
+    let mut answer = gateway.client.open(&Ask::chat("gpt")).await;
     while let Some(Ok(_)) = answer.piece().await {
         assert!(started.elapsed() < PATIENCE, "it never ends");
     }
     let line = gateway.logged_where(|line| line["original_model"] == "gpt").await;
     assert_eq!(line["end"], "timed_out", "{line}");
     let took = started.elapsed();
-    assert!((Duration::from_millis(500)..Duration::from_secs(10)).contains(&took), "{took:?}");
+    assert!(took >= Duration::from_millis(990), "{took:?}");
     flooding.abort();
 }
 

@@ -2,7 +2,6 @@
 //! protocol a client comes, and whatever else changes.
 
 use std::fs;
-use std::net::TcpListener;
 
 use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;

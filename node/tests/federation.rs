@@ -90,24 +90,26 @@ async fn every_cloud_takes_a_providers_token() {
 /// Nobody waits, and the upstream never sees what is over, while credentials change under load.
 #[tokio::test]
 async fn credentials_change_under_load_and_no_request_fails() {
-    let clouds = Clouds::open(Duration::from_secs(2)).await;
+    let clouds = Clouds::open(Duration::from_secs(4)).await;
     let upstream = clouds.upstream().await;
     let manifest = manifest(&clouds, &upstream.address.to_string());
     let gateway = gateway(&manifest, &clouds, &[]).await;
     gateway.send(&Ask::chat("azure")).await.expect(200);
     let (begun, before) = (Instant::now(), clouds.given());
+    // One renewal of all four backends takes nine tokens.
+    let renewals = || (clouds.given() - before) / 9;
     let callers = (0..8).map(async |_| {
         let mut sent = 0;
-        while begun.elapsed() < Duration::from_secs(6) {
+        until("four renewals under load", async || {
             gateway.send(&Ask::chat("azure")).await.expect(200);
             sent += 1;
-        }
-        sent
+            (sent > 12 && renewals() >= 4).then_some(())
+        })
+        .await;
     });
-    let sent: u64 = futures_util::future::join_all(callers).await.into_iter().sum();
-    // At half of its life each, for each of four backends one or two steps more than one.
-    let renewals = (clouds.given() - before) / 9;
-    assert!(sent > 100 && (4..=8).contains(&renewals), "{sent} requests, {renewals} renewals");
+    futures_util::future::join_all(callers).await;
+    let (renewals, half_lives) = (renewals(), begun.elapsed().as_secs() / 2);
+    assert!(renewals <= half_lives + 2, "{renewals} renewals in {half_lives} half-lives");
 }
 
 /// Whatever they answer in place of a credential: until its end the old one serves, then requests say why not.

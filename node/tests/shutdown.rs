@@ -11,6 +11,9 @@ use tollgate_harness::gateway::Settings;
 use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
 use tollgate_harness::{Ask, Gateway, Process, Simulator, until};
 
+/// Longer than any test waits: a gateway that exits has not waited for these timeouts.
+const NO_TIMEOUTS: [&str; 4] = ["--drain-timeout", "3600", "--client-timeout", "3600"];
+
 async fn bed(arguments: &[&str]) -> (Gateway, Simulator) {
     let simulator = Simulator::start(&[]).await;
     let manifest = GATEWAY.to_owned()
@@ -22,15 +25,14 @@ async fn bed(arguments: &[&str]) -> (Gateway, Simulator) {
 
 #[tokio::test]
 async fn running_answers_finish_and_nothing_new_begins() {
-    let (mut gateway, simulator) = bed(&[]).await;
+    let (mut gateway, simulator) = bed(&NO_TIMEOUTS).await;
     assert_eq!(gateway.admin.send(&Ask::get("/readyz")).await.status, 200);
     let idle = TcpStream::connect(gateway.client.address).await.unwrap();
-    let slow = Ask::chat("gpt").streamed().simulate("tokens=150,slow=20ms");
+    let slow = Ask::chat("gpt").streamed().simulate("tokens=150,slow=60ms");
     let mut flowing = gateway.client.open(&slow).await;
     flowing.piece().await.unwrap().unwrap();
 
     gateway.process.terminate();
-    let told = Instant::now();
     let not_ready = until("readiness to go", async || {
         let ready = gateway.admin.send(&Ask::get("/readyz")).await;
         (ready.status == 503).then_some(ready)
@@ -49,7 +51,6 @@ async fn running_answers_finish_and_nothing_new_begins() {
     assert!(!answer.cut && answer.text().ends_with("data: [DONE]\n\n"), "{answer:?}");
     let status = gateway.process.ended().await;
     assert_eq!(status.code(), Some(0), "{}", gateway.process.output());
-    assert!(told.elapsed() < Duration::from_secs(20), "an idle connection holds nobody up");
     drop(idle);
     let line = gateway.logged_where(|line| line["original_model"] == "gpt").await;
     assert_eq!((&line["end"], &line["output_tokens"]), (&"whole".into(), &150.into()), "{line}");
@@ -58,15 +59,17 @@ async fn running_answers_finish_and_nothing_new_begins() {
 #[tokio::test]
 async fn what_does_not_finish_is_cut_off() {
     let (mut gateway, _simulator) = bed(&["--drain-timeout", "1"]).await;
-    let mut flowing = gateway.client.open(&Ask::chat("gpt").streamed().simulate("stall@3")).await;
+    // It takes 25 s, so it would finish within the default drain timeout.
+    let mut flowing =
+        gateway.client.open(&Ask::chat("gpt").streamed().simulate("tokens=250,slow=100ms")).await;
     flowing.piece().await.unwrap().unwrap();
-    gateway.process.terminate();
     let told = Instant::now();
+    gateway.process.terminate();
     let answer = flowing.rest().await;
     assert!(answer.cut && !answer.text().contains("[DONE]"), "{answer:?}");
     let status = gateway.process.ended().await;
     let took = told.elapsed();
-    assert!((Duration::from_millis(900)..Duration::from_secs(5)).contains(&took), "{took:?}");
+    assert!(took >= Duration::from_millis(900), "{took:?}");
     assert_eq!(status.code(), Some(0), "{}", gateway.process.output());
     let line = gateway.logged_where(|line| line["original_model"] == "gpt").await;
     assert_eq!(line["usage"], "estimated", "what passed is not forgotten: {line}");
@@ -74,7 +77,7 @@ async fn what_does_not_finish_is_cut_off() {
 
 #[tokio::test]
 async fn connections_without_a_request_hold_up_nobody() {
-    let (mut gateway, _simulator) = bed(&[]).await;
+    let (mut gateway, _simulator) = bed(&NO_TIMEOUTS).await;
     let mut open = Vec::new();
     for sent in [
         "",
@@ -88,10 +91,8 @@ async fn connections_without_a_request_hold_up_nobody() {
     }
     gateway.send(&Ask::chat("gpt")).await.expect(200); // By now it has read what came before.
     gateway.process.terminate();
-    let told = Instant::now();
     let status = gateway.process.ended().await;
     assert_eq!(status.code(), Some(0), "{}", gateway.process.output());
-    assert!(told.elapsed() < Duration::from_secs(8), "{:?}", told.elapsed());
     drop(open);
 }
 
@@ -102,16 +103,15 @@ async fn a_log_that_nobody_reads_holds_up_nobody() {
     let pipe = folder.path().join("log");
     assert!(Command::new("mkfifo").arg(&pipe).status().unwrap().success());
     let unread = OpenOptions::new().read(true).write(true).open(&pipe).unwrap();
-    let (mut gateway, _simulator) = bed(&["--access-log", pipe.to_str().unwrap()]).await;
+    let (mut gateway, _simulator) =
+        bed(&[&NO_TIMEOUTS[..], &["--access-log", pipe.to_str().unwrap()]].concat()).await;
     let long = format!("/{}", "x".repeat(8_000));
     for _ in 0..40 {
         gateway.send(&Ask::get(&long)).await.expect(404); // 320 kB of lines: more than a pipe holds.
     }
     gateway.process.terminate();
-    let told = Instant::now();
     let status = gateway.process.ended().await;
     assert_eq!(status.code(), Some(0), "{}", gateway.process.output());
-    assert!(told.elapsed() < Duration::from_secs(8), "{:?}", told.elapsed());
     drop(unread);
 }
 

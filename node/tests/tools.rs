@@ -214,9 +214,9 @@ async fn calls_are_paid_for_by_who_makes_them() {
         [json!(["default/ann", backend, 2, "0.50"]), json!(["default/bob", backend, 3, "0.75"])]
     );
     // Who leaves does not undo a call that has begun.
-    let wait = call("first__wait", &json!({"seconds": 5})).header("mcp-session-id", &bob.session);
+    let wait = call("first__wait", &json!({"seconds": 600})).header("mcp-session-id", &bob.session);
     let wait = wait.header("authorization", "Bearer key-of-bob");
-    let left = tokio::time::timeout(Duration::from_millis(500), gateway.send(&wait)).await;
+    let left = tokio::time::timeout(Duration::from_secs(5), gateway.send(&wait)).await;
     assert!(left.is_err(), "{left:?}");
     gateway.booked("wait", 1).await;
     let metrics = gateway.metrics().await;

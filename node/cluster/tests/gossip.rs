@@ -3,8 +3,8 @@
 use std::future::Future;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::{Duration, Instant, SystemTime};
+use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
+use std::time::{Duration, SystemTime};
 
 use chitchat::transport::UdpTransport;
 use chitchat::{ChitchatConfig, ChitchatId, FailureDetectorConfig, ProtocolVersion, spawn_chitchat};
@@ -68,6 +68,30 @@ async fn bounded<T>(what: &str, future: impl Future<Output = T>) -> T {
     timeout(BOUND, future).await.unwrap_or_else(|_| panic!("not within {BOUND:?}: {what}"))
 }
 
+/// Counts time in timer ticks of the test's only thread, which also runs the nodes. Time during which the machine does not
+/// schedule that thread, or the thread computes, is not counted: a slow machine reads less, never more.
+struct TickClock(Arc<AtomicU32>);
+
+impl TickClock {
+    const TICK: Duration = Duration::from_millis(10);
+
+    fn start() -> Self {
+        let ticks = Arc::new(AtomicU32::new(0));
+        let counter = Arc::clone(&ticks);
+        tokio::spawn(async move {
+            loop {
+                tokio::time::sleep(Self::TICK).await;
+                counter.fetch_add(1, Ordering::Relaxed);
+            }
+        });
+        Self(ticks)
+    }
+
+    fn elapsed(&self) -> Duration {
+        Self::TICK * self.0.load(Ordering::Relaxed)
+    }
+}
+
 async fn until<T>(what: &str, watched: &mut watch::Receiver<T>, condition: impl FnMut(&T) -> bool) {
     bounded(what, watched.wait_for(condition)).await.expect("gossip runs");
 }
@@ -95,7 +119,7 @@ async fn until_dropped(node: &Gossip, why: Dropped, at_least: u64) {
 
 #[tokio::test]
 async fn three_nodes_see_each_other_soon() {
-    let started = Instant::now();
+    let started = TickClock::start();
     let nodes = nodes(3).await;
     until_all_see(&nodes, &[1, 2, 3]).await;
     let took = started.elapsed();
@@ -110,7 +134,7 @@ async fn a_death_is_noticed_and_a_new_start_too() {
     let mut nodes = nodes(3).await;
     until_all_see(&nodes, &[1, 2, 3]).await;
     let first_start = nodes[0].peers().borrow()[&3].generation;
-    let died = Instant::now();
+    let died = TickClock::start();
     drop(nodes.pop());
     until_all_see(&nodes, &[1, 2]).await;
     let took = died.elapsed();
@@ -126,7 +150,7 @@ async fn a_death_is_noticed_and_a_new_start_too() {
 async fn news_reach_all_within_two_rounds() {
     let nodes = nodes(5).await;
     until_all_see(&nodes, &[1, 2, 3, 4, 5]).await;
-    let said = Instant::now();
+    let said = TickClock::start();
     nodes[1].say_unhealthy("eu/openai", SystemTime::now() + Duration::from_secs(30));
     for node in [0, 2, 3, 4] {
         let mut heard = nodes[node].unhealthy();

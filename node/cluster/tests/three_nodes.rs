@@ -92,11 +92,11 @@ async fn without_a_majority_everybody_is_told_in_time() {
     }
     let (left, within) = (leading.pop().unwrap(), Duration::from_secs(1));
     for attempt in 0..3 {
-        let began = Instant::now();
-        let written = left.forward.write(registration(attempt), within).await;
-        let read = left.forward.catch_up(within).await;
+        let write = left.forward.write(registration(attempt), within);
+        let written = tokio::time::timeout(SOON, write).await.expect("the write gives up");
+        let read =
+            tokio::time::timeout(SOON, left.forward.catch_up(within)).await.expect("the read gives up");
         assert!(written.is_err() && read.is_err(), "{written:?} {read:?}");
-        assert!(began.elapsed() < 5 * within, "told after {:?}: {written:?} {read:?}", began.elapsed());
     }
 }
 

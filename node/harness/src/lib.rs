@@ -49,7 +49,8 @@ pub use process::Process;
 pub use simulator::Simulator;
 
 /// What has not happened by then never will. Far above what anything takes, since tests share a busy machine.
-pub const PATIENCE: Duration = Duration::from_secs(30);
+/// Below the default request timeout of 60 s, so a test of a shorter timeout fails if the default applies instead.
+pub const PATIENCE: Duration = Duration::from_secs(55);
 const POLL: Duration = Duration::from_millis(10);
 
 /// The `tollgate` binary that Cargo built for the running test.

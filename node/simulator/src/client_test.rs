@@ -70,7 +70,7 @@ impl Simulator {
                 tokio::task::yield_now().await;
             }
         };
-        let waited = tokio::time::timeout(std::time::Duration::from_secs(5), reached).await;
+        let waited = tokio::time::timeout(std::time::Duration::from_mins(1), reached).await;
         assert!(waited.is_ok(), "{name} is {}, expected {value}", self.total(name).await);
     }
 

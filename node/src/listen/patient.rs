@@ -114,7 +114,8 @@ mod tests {
                 far.read_u8().await.unwrap();
             }
         };
-        let (written, ()) = tokio::join!(near.write_all(b"eight..."), slow);
+        // The reader is polled first: after a stall of the machine, both timers are due.
+        let ((), written) = tokio::join!(biased; slow, near.write_all(b"eight..."));
         written.unwrap();
         assert!(started.elapsed() > limit && near.stall.is_none());
 

@@ -18,7 +18,7 @@ start() {
   fi
   "$@" >"$address.log" 2>&1 </dev/null &
   running[$address]=$!
-  for _ in $(seq 100); do
+  for _ in $(seq 600); do
     if command curl -sf --max-time 2 -o answer "http://$address$path"; then return; fi
     kill -0 "${running[$address]}" 2>/dev/null || break
     sleep 0.2

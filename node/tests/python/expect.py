@@ -4,7 +4,7 @@ import inspect
 import time
 
 
-def eventually(question, what, within_s=5.0):
+def eventually(question, what, within_s=60.0):
     """Waits until `question()` is true: for counts that are booked right after the client has its answer."""
     deadline = time.monotonic() + within_s
     while True:

@@ -170,7 +170,7 @@ def prompt(dice):
 
 def settled(before, model, requests):
     """The ledger's growth, once all requests are in it and the server works for nobody any more."""
-    eventually(lambda: count(model).busy == 0, f"{model}: the server still works for somebody", within_s=20)
+    eventually(lambda: count(model).busy == 0, f"{model}: the server still works for somebody")
     eventually(
         lambda: ledger_since(before, model).get("requests") == requests,
         lambda: f"{model}: {requests} requests should be booked, got {ledger_since(before, model)}",

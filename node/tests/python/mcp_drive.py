@@ -126,7 +126,7 @@ def gateway(program, manifest, server):
             return log.read_text().partition("clients on ")[2].split()
 
         try:
-            yield f"{eventually(announced, log.read_text, within_s=20)[0]}/mcp"
+            yield f"{eventually(announced, log.read_text)[0]}/mcp"
         finally:
             process.kill()
             process.wait()

@@ -66,8 +66,9 @@ async fn what_is_valid_serves_while_there_is_no_other_and_not_longer() {
     *lender.refuses.lock().unwrap() = Some("closed");
     let begun = Instant::now();
     let reason = loop {
+        let age = begun.elapsed(); // Read before the call, so that a stall cannot fail the test.
         match renewal.current().await {
-            Ok(value) => assert!(value == 1 && begun.elapsed() < Duration::from_millis(600)),
+            Ok(value) => assert!(value == 1 && age < Duration::from_millis(600)),
             Err(reason) => break reason,
         }
         tokio::time::sleep(Duration::from_millis(5)).await;

@@ -1,7 +1,6 @@
 //! Who may call whom, what a call that fails says of itself, and that nothing waits for ever.
 
 use std::sync::Arc;
-use std::time::Instant;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt, copy_bidirectional};
 use tokio::net::{TcpListener, TcpStream};
@@ -201,10 +200,9 @@ async fn a_server_that_does_not_answer_is_given_up() {
     // It shakes hands, takes the call, and says nothing.
     let slow = cluster.serve(1, handlers()).await;
     for address in [mute.local_addr().unwrap(), slow.address()] {
-        let began = Instant::now();
         let error = peers.call(&target(1, address), Method::Write, Bytes::new(), within).await.unwrap_err();
         assert!(!error.is_certain(), "{error}");
-        assert!(began.elapsed() < 5 * within, "{error} after {:?}", began.elapsed());
+        assert!(matches!(error, CallError::TimedOut { within: limit } if limit == within), "{error:?}");
     }
     // Nobody is there.
     let address = mute.local_addr().unwrap();
@@ -225,7 +223,7 @@ async fn a_silent_partition_ends_a_stream_and_calls_go_again_afterwards() {
     assert_eq!(answers.next().await.unwrap().unwrap(), "x");
 
     frozen.send_replace(true);
-    let ended = timeout(2 * (PING_EVERY + PING_WAIT), answers.next()).await.expect("pings notice it");
+    let ended = timeout(PING_EVERY + PING_WAIT + SOON, answers.next()).await.expect("pings notice it");
     assert!(!ended.unwrap().unwrap_err().is_certain());
     frozen.send_replace(false);
     assert_eq!(hello(&peers, &one).await.unwrap(), "2");

@@ -93,7 +93,7 @@ mod tests {
         ];
         for (addresses, expected, why) in cases {
             let begun = Instant::now();
-            let raced = tokio::time::timeout(Duration::from_secs(5), race(addresses)).await.expect(why);
+            let raced = tokio::time::timeout(Duration::from_mins(1), race(addresses)).await.expect(why);
             let reached = raced.map(|stream| stream.peer_addr().unwrap()).map_err(|error| error.kind());
             assert_eq!(reached, expected, "{why}, after {:?}", begun.elapsed());
         }

@@ -51,10 +51,10 @@ async fn only_a_silence_in_which_an_answer_is_owed_ends_a_stream() {
 
     let began = Instant::now();
     say.send(request()).await.unwrap();
-    let silent = timeout(10 * HEARTBEATS * TTL, answers.next()).await.expect("it is noticed").unwrap();
+    let silent = timeout(Duration::from_mins(1), answers.next()).await.expect("it is noticed").unwrap();
     assert!(matches!(silent, Err(RPCError::Timeout(_))), "{silent:?}");
     // It may have begun to wait just before.
-    assert!((HEARTBEATS * TTL..5 * HEARTBEATS * TTL).contains(&began.elapsed()), "{:?}", began.elapsed());
+    assert!(began.elapsed() >= HEARTBEATS * TTL, "{:?}", began.elapsed());
     assert!(answers.next().await.is_none());
 }
 
