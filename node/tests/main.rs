@@ -45,6 +45,7 @@ mod prices;
 mod proxies;
 mod recovery;
 mod regions;
+mod releases;
 mod resources;
 mod scarcity;
 mod searches;

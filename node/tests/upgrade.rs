@@ -10,7 +10,7 @@ use tokio::task::JoinSet;
 
 use tollgate_harness::cluster::Cluster;
 use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
-use tollgate_harness::{Ask, Client, Simulator, until};
+use tollgate_harness::{Ask, Client, Simulator, binary, until};
 
 const CLIENTS: u64 = 16;
 /// Served while a node is away, and after it is back.
@@ -71,7 +71,10 @@ async fn client(number: u64, service: Arc<Service>) {
 #[tokio::test]
 async fn nodes_are_replaced_one_by_one_and_no_request_fails() {
     let simulator = Simulator::start(&["--rate", "400"]).await;
-    let mut cluster = Cluster::start(3, &manifest(&simulator)).await;
+    // `deploy/test upgrade` names the last release. Otherwise this is a rolling restart.
+    let older = std::env::var_os("TOLLGATE_TEST_OLDER").map_or_else(binary, Into::into);
+    let mut cluster = Cluster::with_binary(older, &manifest(&simulator)).await;
+    cluster.binary = binary();
     for node in cluster.running() {
         served(node.client).await;
     }

@@ -1,5 +1,7 @@
 //! Several nodes that are one gateway: real processes, with data that outlives them.
 
+use std::path::PathBuf;
+
 use tempfile::TempDir;
 
 use super::gateway::Settings;
@@ -9,6 +11,8 @@ use super::{Gateway, until};
 pub struct Cluster {
     /// Those that run, by their place.
     pub nodes: Vec<Option<Gateway>>,
+    /// The build that nodes start with from now on.
+    pub binary: PathBuf,
     data: Vec<TempDir>,
     door: String,
     manifest: String,
@@ -34,6 +38,13 @@ impl Cluster {
     pub async fn with(manifest: &str, variables: &[(&str, &str)]) -> Self {
         let mut cluster = Self::empty(3, manifest);
         cluster.variables = variables.iter().map(|&(name, value)| (name.into(), value.into())).collect();
+        cluster.grow(3).await;
+        cluster
+    }
+
+    /// Three nodes of another build of `tollgate`.
+    pub async fn with_binary(binary: PathBuf, manifest: &str) -> Self {
+        let mut cluster = Self { binary, ..Self::empty(3, manifest) };
         cluster.grow(3).await;
         cluster
     }
@@ -64,6 +75,7 @@ impl Cluster {
         let (manifest, door) = (manifest.to_owned(), String::new());
         Self {
             nodes: Vec::new(),
+            binary: crate::binary(),
             data: Vec::new(),
             door,
             manifest,
@@ -120,7 +132,7 @@ impl Cluster {
             variables.push(("KUBECONFIG", kubeconfig.as_str()));
         }
         let settings = Settings { manifest, arguments: &arguments, variables: &variables };
-        let mut node = Gateway::with(settings).await;
+        let mut node = Gateway::with_binary(&self.binary, settings).await;
         if first {
             node.process.announced("cluster on ").await.trim_end_matches(',').clone_into(&mut self.door);
         }

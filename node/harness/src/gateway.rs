@@ -1,7 +1,7 @@
 //! The gateway as a child process, with a file of manifests that the test may edit.
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 use tempfile::TempDir;
@@ -36,6 +36,11 @@ impl Gateway {
 
     /// Starts one.
     pub async fn with(settings: Settings<'_>) -> Self {
+        Self::with_binary(&crate::binary(), settings).await
+    }
+
+    /// The same with another build of `tollgate`.
+    pub async fn with_binary(binary: &Path, settings: Settings<'_>) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("manifest.yaml");
         let log = folder.path().join("access.log");
@@ -48,7 +53,7 @@ impl Gateway {
             arguments.extend(["-f", file.to_str().unwrap()]);
         }
         arguments.extend(settings.arguments);
-        let mut process = Process::start(&arguments, settings.variables);
+        let mut process = Process::start_binary(binary, &arguments, settings.variables);
         let client = Client::new(&process.announced("clients on ").await);
         let admin = Client::new(&process.announced("admin on ").await);
         Self { process, client, admin, folder }

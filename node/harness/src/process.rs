@@ -1,6 +1,7 @@
 //! The binary as a child process: what it writes is kept, and it ends with the test.
 
 use std::io::{BufRead, BufReader, Read};
+use std::path::Path;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::{Arc, Mutex};
 use std::thread;
@@ -19,7 +20,12 @@ impl Process {
     /// Starts `tollgate` with these arguments, and with these variables on top of an environment without any that it
     /// reads.
     pub fn start(arguments: &[&str], variables: &[(&str, &str)]) -> Self {
-        let mut command = Command::new(crate::binary());
+        Self::start_binary(&crate::binary(), arguments, variables)
+    }
+
+    /// The same with another build of `tollgate`.
+    pub fn start_binary(binary: &Path, arguments: &[&str], variables: &[(&str, &str)]) -> Self {
+        let mut command = Command::new(binary);
         for (name, _) in std::env::vars_os() {
             let text = name.to_string_lossy();
             let read = [
