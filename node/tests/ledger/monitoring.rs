@@ -1,11 +1,14 @@
 //! What other programs are told: warnings, spans, and the metrics that `deploy/monitoring` names.
 
+use std::process::Command;
 use std::time::Duration;
 
 use serde_json::{Value, json};
 
 use crate::ledger::{Company, chat, eventually, receiver};
+use tollgate_harness::programs::{from_conda_forge, on_path};
 use tollgate_harness::python::{Script, Venv};
+use tollgate_harness::skip::skip;
 use tollgate_harness::until;
 
 #[tokio::test]
@@ -100,12 +103,29 @@ async fn spans_link_client_and_provider_and_rules_name_real_metrics() {
 }
 
 #[test]
-#[ignore = "needs chromium, prometheus and rclone"]
 fn real_programs_take_what_three_nodes_tell() {
+    const NEEDS: &str = "python3, chromium, and either micromamba or prometheus and rclone 1.65 or newer";
+    let (path, venv) = match search_path().and_then(|path| Ok((path, Venv::prepare("observed")?))) {
+        Ok(found) => found,
+        Err(reason) => return skip("ledger::monitoring", &reason, NEEDS),
+    };
     let script = Script {
         name: "observed.py",
-        environment: &[("TOLLGATE", env!("CARGO_BIN_EXE_tollgate"))],
+        environment: &[("TOLLGATE", env!("CARGO_BIN_EXE_tollgate")), ("PATH", &path)],
         timeout: Duration::from_mins(10),
     };
-    println!("{}", Venv::prepare("observed").unwrap().run(&script).unwrap_or_else(|said| panic!("{said}")));
+    println!("{}", venv.run(&script).unwrap_or_else(|output| panic!("{output}")));
+}
+
+/// A `PATH` with Chromium, Prometheus and an rclone that can serve S3.
+fn search_path() -> Result<String, String> {
+    on_path("chromium")?;
+    let path = std::env::var("PATH").unwrap();
+    let help = Command::new("rclone").args(["serve", "s3", "--help"]).output();
+    let serves_s3 = help.is_ok_and(|help| String::from_utf8_lossy(&help.stdout).contains("--auth-key"));
+    if serves_s3 && on_path("prometheus").is_ok() {
+        return Ok(path);
+    }
+    let installed = from_conda_forge("monitoring", &["prometheus=2.34.0", "rclone=1.73.3"])?;
+    Ok(format!("{}:{path}", installed.display()))
 }

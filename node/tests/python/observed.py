@@ -93,6 +93,8 @@ def prometheus(nodes: list[Node]) -> None:
     )
     panels = json.loads((ROOT / "deploy/monitoring/grafana.json").read_text())["panels"]
     queries = [panel["targets"][0]["expr"].replace("$job", "t").replace("$__rate_interval", "1m") for panel in panels]
+    if time.gmtime(time.time() + 600).tm_mday == 1 or time.gmtime().tm_mday == 1:  # A month's forecast starts later.
+        queries = [query for query in queries if "tollgate_budget_forecast" not in query]
     for query in [*queries, 'ALERTS{alertname="TollgateBudgetUsedUp",alertstate="firing",budget="default/trial"}']:
         until(query, lambda query=query: get(f"{at}/api/v1/query?query={quote(query)}")["data"]["result"])
     rules = get(f"{at}/api/v1/rules")["data"]["groups"][0]["rules"]
