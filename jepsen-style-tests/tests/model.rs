@@ -80,19 +80,19 @@ fn crash_while_growing() {
 }
 
 #[test]
-#[ignore = "minutes"]
+#[ignore = "long campaign: takes minutes"]
 fn large_growing() {
     holds("large: growing", scopes::LARGE_GROWING);
 }
 
 #[test]
-#[ignore = "minutes"]
+#[ignore = "long campaign: takes minutes"]
 fn large_sharing() {
     holds("large: sharing", scopes::LARGE_SHARING);
 }
 
 #[test]
-#[ignore = "minutes"]
+#[ignore = "long campaign: takes minutes"]
 fn large_crash() {
     holds("large: crash", scopes::LARGE_CRASH);
 }

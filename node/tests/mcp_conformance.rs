@@ -1,8 +1,6 @@
 //! The official conformance suite of MCP through the gateway: whatever passes without it passes with it, at one node, and at three
 //! of which each request meets another.
 
-use tollgate_harness::conformance;
-
 use tollgate_harness::Gateway;
 use tollgate_harness::child::Server;
 use tollgate_harness::cluster::Cluster;

@@ -1,5 +1,5 @@
 //! The model checker runs the wallet's balance through every order that its threads can take. Does nothing in a normal test run:
-//! `RUSTFLAGS="--cfg loom" cargo test -p tollgate-ratelimit --release --test integration loom::`.
+//! `deploy/test loom`.
 #![cfg(loom)]
 
 use std::sync::Arc;

@@ -2,9 +2,14 @@
 
 #![expect(clippy::unwrap_used, reason = "a failed unwrap fails the test")]
 
+#[cfg(not(loom))]
 mod garbage;
+#[cfg(not(loom))]
 mod golden;
+#[cfg(not(loom))]
 mod journal;
 mod loom;
+#[cfg(not(loom))]
 mod regions;
+#[cfg(not(loom))]
 mod scenarios;
