@@ -13,7 +13,7 @@
 //!
 //! | the client sends | becomes |
 //! | --- | --- |
-//! | `system` and `developer` messages, anywhere | `system`, in their order |
+//! | `system` and `developer` messages | `system` at the start; later ones are user text in place |
 //! | neighbouring messages of one role; `tool` messages and the user's next | one turn, results of tools first |
 //! | images as data or http(s) URL; files as PDF data | `image`, `document`; `detail` is dropped, `image/jpg` is called `image/jpeg` |
 //! | tools, `tool_choice`, `parallel_tool_calls: false`, `strict` | the same; a tool without parameters gets an empty schema, one without a type becomes an object's |
@@ -54,7 +54,7 @@
 //!
 //! | the client sends | becomes |
 //! | --- | --- |
-//! | system text, anywhere | `systemInstruction` |
+//! | system text | `systemInstruction` at start; later it is user text in place |
 //! | results of tools | `functionResponse` with `output` or `error`, all of a turn in one content; the function's name is that of the call; images in them follow in a content of their own |
 //! | images, PDFs and sound as data | `inlineData`; by http(s) URL `fileData`, if the URL's ending tells the type, else refused; text documents become text below their title |
 //! | tools, `tool_choice` | `functionDeclarations` with the schema as written, `functionCallingConfig` (one named function is `ANY` with its name) |
@@ -245,7 +245,7 @@ fn said(text: Option<Text<'_>>) -> Option<String> {
 #[cfg(test)]
 mod carried_test;
 #[cfg(test)]
-mod dice;
+pub(crate) mod dice;
 #[cfg(test)]
 mod feature_probes;
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! One request's exchange with one upstream: what to send (`prepare`), and how answers are read (`Replies`).
 
 mod additions;
+mod billing_line;
 mod counting;
 mod estimate;
 mod foreign;
@@ -11,6 +12,7 @@ mod refusal;
 mod reply;
 mod suited;
 mod translation;
+mod turn_order;
 
 pub use crate::providers::Project;
 pub use crate::seen::Seen;
@@ -38,9 +40,13 @@ mod gemini_test;
 #[cfg(test)]
 mod own_test;
 #[cfg(test)]
+mod pairs_test;
+#[cfg(test)]
 mod parts_test;
 #[cfg(test)]
 mod prepare_test;
+#[cfg(test)]
+mod prompt_cache_test;
 #[cfg(test)]
 mod responses_test;
 #[cfg(test)]

@@ -11,7 +11,7 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 
 use super::estimate::roughly;
 use super::suited::suit;
-use super::{Additions, Replies, counting, foreign};
+use super::{Additions, Replies, billing_line, counting, foreign};
 use crate::bound::media::Contents;
 use crate::canonical::{Echo, Request};
 use crate::dialects::embeddings::{self, Encoding};
@@ -129,8 +129,8 @@ pub fn prepare(
         if peek.model != target.model {
             draft.set("model", json_string(target.model));
         }
-        if matches!(wire, Wire::Messages | Wire::CountTokens) && target.model.contains("claude") {
-            foreign::leave_out(&mut draft, body);
+        if matches!(wire, Wire::Messages | Wire::CountTokens) {
+            clean_messages(&mut draft, body, target);
         }
         if gathers && wire != Wire::GenerateContent {
             draft.set("stream", Bytes::from_static(b"true")); // Gemini's path says it.
@@ -175,6 +175,17 @@ pub fn prepare(
         may_lack: wire == Wire::Responses,
         added,
     })
+}
+
+/// Removes from a passthrough messages request what was meant for another vendor.
+fn clean_messages(draft: &mut Draft, body: &[u8], target: &Target<'_>) {
+    let is_claude = target.model.contains("claude");
+    if is_claude {
+        foreign::leave_out(draft, body);
+    }
+    if !is_claude || target.schema != Schema::Anthropic {
+        billing_line::remove_from_body(draft);
+    }
 }
 
 /// What a translated chat has that not all know.

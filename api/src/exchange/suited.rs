@@ -7,7 +7,8 @@
 //! | ids of calls over 40 letters | OpenAI |
 //! | ids of calls that are not 9 letters and digits | Mistral |
 //! | names of tools with other signs, or over 64 letters | OpenAI, Bedrock, Gemini |
-//! | instructions after the first message | the templates of Qwen and others, which are in servers for open models |
+//! | anything between tool calls and their results | all but the Responses API |
+//! | system messages after the first message | Gemini, Bedrock, older Claude models, the templates of Qwen and others, which are in servers for open models |
 //! | an assistant's message as the last one | Claude from 4.6 on |
 //! | schemas for answers and strict tools, in part | Claude |
 //! | strict tools whose schema leaves something open | OpenAI |
@@ -19,6 +20,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
+use super::{billing_line, turn_order};
 use crate::canonical::{Content, Part, Place, Request, Role, Tool, ToolChoice, Turn};
 use crate::dialects::anthropic_messages::{ONE_JSON_OBJECT, fit_schemas, refuses_to_go_on};
 use crate::dialects::bedrock_converse::can_say_none;
@@ -66,8 +68,14 @@ pub(super) fn suit(
     // Anthropic takes twice as many letters.
     let most = if wire == Wire::Messages { 2 * MOST_OF_NAME } else { MOST_OF_NAME };
     rename_tools(request, most);
+    billing_line::remove_from_turns(&mut request.turns);
+    if wire != Wire::Responses {
+        turn_order::group_tool_results(&mut request.turns);
+    }
     if is_chat && !is_openais {
-        say_system_first(&mut request.turns);
+        turn_order::keep_one_system_message(&mut request.turns);
+    } else if matches!(wire, Wire::Messages | Wire::Converse | Wire::GenerateContent) {
+        turn_order::demote_later_system(&mut request.turns);
     }
     if is_openais && (is_chat || wire == Wire::Responses) {
         let is_open = |tool: &&mut Tool| tool.schema.as_ref().is_some_and(|schema| !is_closed(schema));
@@ -176,45 +184,12 @@ fn rename_tools(request: &mut Request, most: usize) {
     request.echo.names = own;
 }
 
-/// One message of the system's at the beginning. What it says later is said by the user, in its place: at the beginning it would
-/// make the server read everything anew.
-fn say_system_first(turns: &mut Vec<Turn>) {
-    let first = turns.iter().take_while(|turn| turn.role == Role::System).count();
-    if first < 2 && turns.iter().skip(first).all(|turn| turn.role != Role::System) {
-        return;
-    }
-    let mut said: Vec<Turn> = Vec::with_capacity(turns.len());
-    for (at, mut turn) in std::mem::take(turns).into_iter().enumerate() {
-        if turn.role == Role::System && at >= first {
-            turn.role = Role::User;
-        }
-        match said.last_mut() {
-            Some(last) if last.role == turn.role && last.role != Role::Assistant => {
-                join(&mut last.parts, turn.parts);
-            }
-            _ => said.push(turn),
-        }
-    }
-    *turns = said;
-}
-
-/// Texts that follow each other become one: not every server takes a list of them.
-fn join(parts: &mut Vec<Part>, more: Vec<Part>) {
-    for part in more {
-        match (parts.last_mut().map(|last| &mut last.content), &part.content) {
-            (Some(Content::Text(before)), Content::Text(text)) => {
-                before.push_str("\n\n");
-                before.push_str(text);
-            }
-            _ => parts.push(part),
-        }
-    }
-}
-
 /// "Otherwise the model may end up getting stuck", says the package `cohere` of `response_format`.
 fn speak_of_json(turns: &mut Vec<Turn>) {
     let is_told = |part: &Part| matches!(&part.content, Content::Text(text) if text.contains("JSON") || text.contains("json"));
-    if !turns.iter().flat_map(|turn| &turn.parts).any(is_told) {
+    // Only the opening turns decide, so that a later one does not change the cached prefix.
+    let opening = turns.iter().take_while(|turn| turn.role != Role::Assistant);
+    if !opening.flat_map(|turn| &turn.parts).any(is_told) {
         let content = Content::Text(ONE_JSON_OBJECT.to_owned());
         let part = Part { content, cache: None, place: Place::default() };
         let first = turns.iter().take_while(|turn| turn.role == Role::System).count();

@@ -46,6 +46,8 @@ pub(super) fn conversation(
             Role::Assistant => {
                 let parts = assistant(&turn.parts, signatures)?;
                 made.push("model", parts);
+                // Some models reuse ids in each turn: a result belongs to the latest call.
+                made.names.extend(names(std::slice::from_ref(turn)));
             }
         }
     }

@@ -1,0 +1,72 @@
+//! Puts turns in an order that the upstream accepts, without invalidating its prompt cache.
+//!
+//! Invariant: once a turn's tool calls have their results, no later turn changes how it is translated.
+
+use crate::canonical::{Content, Part, Role, Turn};
+
+/// Puts all results of a turn's tool calls in one turn right after it; reminders in between come next. OpenAI's error:
+/// "An assistant message with 'tool_calls' must be followed by tool messages". Gemini needs as many responses in one
+/// content as there were calls.
+pub(super) fn group_tool_results(turns: &mut Vec<Turn>) {
+    let is_call = |part: &Part| matches!(part.content, Content::ToolCall { .. });
+    let is_result = |part: &Part| matches!(part.content, Content::ToolResult { .. });
+    let mut ordered: Vec<Turn> = Vec::with_capacity(turns.len());
+    // The last assistant turn, if it called tools, and whether only system turns came since.
+    let (mut caller, mut only_reminders) = (None::<usize>, false);
+    for mut turn in std::mem::take(turns) {
+        only_reminders &= turn.role != Role::User;
+        match (turn.role, caller) {
+            (Role::Assistant, Some(at)) if only_reminders => ordered[at].parts.append(&mut turn.parts),
+            (Role::Assistant, _) => {
+                caller = turn.parts.iter().any(is_call).then_some(ordered.len());
+                only_reminders = true;
+                ordered.push(turn);
+            }
+            (Role::User, Some(at)) if turn.parts.iter().any(is_result) => {
+                turn.parts.sort_by_key(|part| !is_result(part));
+                match ordered.get_mut(at + 1).filter(|next| next.parts.first().is_some_and(is_result)) {
+                    Some(results) => results.parts.append(&mut turn.parts),
+                    None => ordered.insert(at + 1, turn),
+                }
+            }
+            (Role::User | Role::System, _) => ordered.push(turn),
+        }
+    }
+    *turns = ordered;
+}
+
+/// Turns later system messages into user messages in place: adding them to the system prompt would invalidate the
+/// cache. Gemini's `Content.role` has no system role, and Claude before Opus 4.8 returns "role 'system' is not supported
+/// on this model".
+pub(super) fn demote_later_system(turns: &mut [Turn]) {
+    let later = turns.iter_mut().skip_while(|turn| turn.role == Role::System);
+    later.filter(|turn| turn.role == Role::System).for_each(|turn| turn.role = Role::User);
+}
+
+/// The same for chat templates that take one system message (Qwen: "System message must be at the beginning") and
+/// alternating roles: each system message is also merged with its neighbours of the same role.
+pub(super) fn keep_one_system_message(turns: &mut Vec<Turn>) {
+    let was_system: Vec<bool> = turns.iter().map(|turn| turn.role == Role::System).collect();
+    demote_later_system(turns);
+    for (at, turn) in std::mem::take(turns).into_iter().enumerate() {
+        match turns.last_mut() {
+            Some(last) if last.role == turn.role && (was_system[at] || was_system[at - 1]) => {
+                join(&mut last.parts, turn.parts);
+            }
+            _ => turns.push(turn),
+        }
+    }
+}
+
+/// Texts that follow each other become one: not every server takes a list of them.
+fn join(parts: &mut Vec<Part>, more: Vec<Part>) {
+    for part in more {
+        match (parts.last_mut().map(|last| &mut last.content), &part.content) {
+            (Some(Content::Text(before)), Content::Text(text)) => {
+                before.push_str("\n\n");
+                before.push_str(text);
+            }
+            _ => parts.push(part),
+        }
+    }
+}
