@@ -188,7 +188,8 @@ fn a_gemini_client() {
         (r#"{"text":"x","videoMetadata":{}}"#,                                          ".videoMetadata",             "no such field"),
         (r#"{"functionCall":{"name":"f","args":[1]}}"#,                                 ".functionCall.args",         "JSON object"),
         (r#"{"functionResponse":{"name":"f","response":{}}}"#,                          ".functionResponse.name",     "no call"),
-        (r#"{"functionResponse":{"id":"i","name":"f","parts":[{"fileData":{}}]}}"#,     ".functionResponse.parts[0].inlineData", "data only"),
+        (r#"{"functionResponse":{"id":"i","name":"f","parts":[{"fileData":{}}]}}"#,     ".functionResponse.parts[0].fileData.fileUri", "missing"),
+        (r#"{"functionResponse":{"id":"i","name":"f","parts":[{"text":"x"}]}}"#,        ".functionResponse.parts[0].inlineData", "data only"),
     ];
     for (part, below, word) in parts {
         let contents = format!(r#""contents":[{{"role":"user","parts":[{part}]}}]"#);

@@ -52,4 +52,6 @@ mod responses_test;
 #[cfg(test)]
 mod streams_test;
 #[cfg(test)]
+mod tool_history_test;
+#[cfg(test)]
 mod translation_test;

@@ -23,7 +23,7 @@ use std::collections::BTreeMap;
 use super::{billing_line, turn_order};
 use crate::canonical::{Content, Part, Place, Request, Role, Tool, ToolChoice, Turn};
 use crate::dialects::anthropic_messages::{ONE_JSON_OBJECT, fit_schemas, refuses_to_go_on};
-use crate::dialects::bedrock_converse::can_say_none;
+use crate::dialects::bedrock_converse::{accepts_result_images, can_say_none};
 use crate::dialects::is_closed;
 use crate::endpoint::Schema;
 use crate::error::Untranslatable;
@@ -86,6 +86,9 @@ pub(super) fn suit(
     }
     if wire == Wire::Converse && !can_say_none(model) && request.tool_choice == Some(ToolChoice::None) {
         request.tools.clear(); // Who has none can't call any.
+    }
+    if wire == Wire::Converse && !accepts_result_images(model) {
+        turn_order::lift_result_images(&mut request.turns);
     }
     if wire == Wire::Converse && request.tools.is_empty() {
         tell_of_calls(&mut request.turns);

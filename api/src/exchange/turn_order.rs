@@ -35,6 +35,19 @@ pub(super) fn group_tool_results(turns: &mut Vec<Turn>) {
     *turns = ordered;
 }
 
+/// Moves images out of tool results, to the end of the same turn.
+pub(super) fn lift_result_images(turns: &mut [Turn]) {
+    for turn in turns {
+        let mut images = Vec::new();
+        for part in &mut turn.parts {
+            if let Content::ToolResult { parts, .. } = &mut part.content {
+                images.extend(parts.extract_if(.., |part| matches!(part.content, Content::Image(_))));
+            }
+        }
+        turn.parts.append(&mut images);
+    }
+}
+
 /// Turns later system messages into user messages in place: adding them to the system prompt would invalidate the
 /// cache. Gemini's `Content.role` has no system role, and Claude before Opus 4.8 returns "role 'system' is not supported
 /// on this model".

@@ -61,3 +61,8 @@ fn stop_reason(word: &str) -> StopReason {
         _ => StopReason::EndTurn,
     }
 }
+
+/// Only Claude and Nova accept an image inside a tool result (`ToolResultContentBlock` in Bedrock's API reference).
+pub(crate) fn accepts_result_images(model: &str) -> bool {
+    !matches!(family::Family::of(model), family::Family::GptOss | family::Family::Other)
+}

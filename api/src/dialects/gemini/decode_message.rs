@@ -70,11 +70,8 @@ impl Reader {
 
     /// What is no text.
     fn other(&mut self, part: &mut Fields<'_>) -> Result<Option<Content>, Untranslatable> {
-        if let Some(data) = object(part, "inlineData")? {
-            return inline(data).map(Some);
-        }
-        if let Some(file) = object(part, "fileData")? {
-            return by_uri(file).map(Some);
+        if let Some(media) = media(part)? {
+            return Ok(Some(media));
         }
         if let Some(call) = object(part, "functionCall")? {
             return self.call(call).map(Some);
@@ -102,22 +99,22 @@ impl Reader {
         for part in objects(&mut response, "parts")? {
             let mut part = part?;
             let place = part.place();
-            let content = match object(&mut part, "inlineData")? {
-                Some(data) => inline(data)?,
-                None => return Err(part.refuse("inlineData", "beside JSON, a response holds data only.")),
-            };
+            // `FunctionResponsePart` in Google's SDK.
+            let content = media(&mut part)?.ok_or_else(|| {
+                part.refuse("inlineData", "a function response part holds inline or file data only.")
+            })?;
+            part.ignore(HARMLESS_IN_PART);
             part.finish()?;
             parts.push(Part { content, cache: None, place });
         }
         response.ignore(&["willContinue", "scheduling"]);
         let (text, is_error) = outcome(&mut response)?;
         let place = response.path_of("response");
-        let call_id = match id.filter(|id| !id.is_empty()) {
-            Some(id) => id,
-            None => self.unanswered(&name).ok_or_else(|| {
-                response.refuse("name", &format!("no call of `{name}` waits for a response."))
-            })?,
-        };
+        let id = id.filter(|id| !id.is_empty());
+        let call_id = self
+            .answer(id.as_deref(), &name)
+            .or(id)
+            .ok_or_else(|| response.refuse("name", &format!("no call of `{name}` waits for a response.")))?;
         response.finish()?;
         if !text.is_empty() {
             parts.insert(0, Part { content: Content::Text(text), cache: None, place });
@@ -125,8 +122,11 @@ impl Reader {
         Ok(Content::ToolResult { call_id, parts, is_error })
     }
 
-    fn unanswered(&mut self, name: &str) -> Option<String> {
-        let call = self.calls.iter_mut().find(|call| call.name == name && !call.answered)?;
+    /// Finds a response's call by id, else by name: a client may give an id to the response of a call that had none.
+    fn answer(&mut self, id: Option<&str>, name: &str) -> Option<String> {
+        let by_id = id.and_then(|id| self.calls.iter().rposition(|call| call.id == id));
+        let at = by_id.or_else(|| self.calls.iter().position(|call| call.name == name && !call.answered))?;
+        let call = &mut self.calls[at];
         call.answered = true;
         Some(call.id.clone())
     }
@@ -189,6 +189,13 @@ fn outcome(fields: &mut Fields<'_>) -> Result<(String, bool), Untranslatable> {
 /// A text as it is, anything else as JSON.
 fn text_of(json: &str) -> String {
     serde_json::from_str(json).unwrap_or_else(|_| json.to_owned())
+}
+
+fn media(part: &mut Fields<'_>) -> Result<Option<Content>, Untranslatable> {
+    match object(part, "inlineData")? {
+        Some(data) => inline(data).map(Some),
+        None => object(part, "fileData")?.map(by_uri).transpose(),
+    }
 }
 
 fn inline(mut data: Fields<'_>) -> Result<Content, Untranslatable> {

@@ -53,15 +53,20 @@ fn read(mut item: Fields<'_>, tools: &mut Toolbox) -> Result<(Role, Vec<Part>), 
         Some("reasoning") => (Role::Assistant, reasoning(&mut item)?),
         Some("function_call") => {
             let arguments = object(item.required("arguments")?);
-            (Role::Assistant, vec![call(&mut item, arguments)?])
+            (Role::Assistant, vec![call(&mut item, tools, arguments)?])
         }
         Some("custom_tool_call") => {
             let input: String = item.required("input")?;
-            (Role::Assistant, vec![call(&mut item, tools::arguments(&input))?])
+            (Role::Assistant, vec![call(&mut item, tools, tools::arguments(&input))?])
         }
         Some("function_call_output" | "custom_tool_call_output") => {
             let parts = content(&mut item, "output")?;
             (Role::User, vec![result(&mut item, parts)?])
+        }
+        Some("tool_search_call" | "tool_search_output") if is_hosted(&item) => {
+            tools.add(item.objects("tools")?)?;
+            item.ignore(&["arguments", "call_id"]);
+            (Role::Assistant, Vec::new())
         }
         Some("tool_search_call") => {
             let arguments: &RawValue = item.required("arguments")?;
@@ -89,6 +94,12 @@ fn read(mut item: Fields<'_>, tools: &mut Toolbox) -> Result<(Role, Vec<Part>), 
     item.ignore(HARMLESS_IN_ITEM);
     item.finish()?;
     Ok(read)
+}
+
+/// A tool search that OpenAI ran within one assistant turn (`ResponseToolSearchCall` in its SDK). Other models get the
+/// tools it found, and no call.
+fn is_hosted(item: &Fields<'_>) -> bool {
+    !item.has("call_id") || item.look("execution") == Some(r#""server""#)
 }
 
 fn message(item: &mut Fields<'_>) -> Result<(Role, Vec<Part>), Untranslatable> {
@@ -166,10 +177,11 @@ fn is_web(url: &str) -> bool {
     url.starts_with("https://") || url.starts_with("http://")
 }
 
-fn call(item: &mut Fields<'_>, arguments: String) -> Result<Part, Untranslatable> {
+fn call(item: &mut Fields<'_>, toolbox: &Toolbox, arguments: String) -> Result<Part, Untranslatable> {
     let namespace: Option<String> = item.optional("namespace")?;
     let name: String = item.required("name")?;
-    let name = tools::known_as(namespace.as_deref(), &name);
+    let name = toolbox.called_name(namespace.as_deref(), name);
+    item.ignore(&["async"]);
     let content = Content::ToolCall { id: item.required("call_id")?, name, arguments };
     Ok(plain(content, item.place()))
 }

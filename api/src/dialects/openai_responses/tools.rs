@@ -48,6 +48,12 @@ impl Toolbox {
         tools.into_iter().try_for_each(|tool| self.add_one(None, tool?))
     }
 
+    /// The name of the tool that an earlier call refers to. A call may have a top-level tool's own name as its namespace.
+    pub(super) fn called_name(&self, namespace: Option<&str>, name: String) -> String {
+        let is_top_level = namespace == Some(&name) && self.tools.iter().any(|tool| tool.name == name);
+        if is_top_level { name } else { known_as(namespace, &name) }
+    }
+
     fn add_one(&mut self, namespace: Option<&str>, mut tool: Fields<'_>) -> Result<(), Untranslatable> {
         let kind: String = tool.required("type")?;
         match kind.as_str() {
@@ -122,6 +128,7 @@ impl Toolbox {
     /// A tool that is given again, as those that were searched for are, is the same one.
     fn keep(&mut self, own: OwnTool, made: Tool, mut rest: Fields<'_>) -> Result<(), Untranslatable> {
         rest.ignore(HARMLESS);
+        rest.only("async", &["false"], "asynchronous tools are not supported.")?;
         let known = self.tools.iter().any(|tool| tool.name == made.name);
         let is_plain = own.kind == ToolKind::Function && own.namespace.is_none();
         let same = self.own.get(&made.name).map_or(is_plain, |before| *before == own);
