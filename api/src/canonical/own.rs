@@ -20,6 +20,7 @@ pub(crate) enum Vendor {
     Anthropic,
     Google,
     Cohere,
+    OpenAi,
 }
 
 /// Where it goes.
@@ -39,6 +40,7 @@ impl Vendor {
             Self::Anthropic => "Anthropic",
             Self::Google => "Google",
             Self::Cohere => "Cohere",
+            Self::OpenAi => "OpenAI",
         }
     }
 }

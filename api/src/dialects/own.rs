@@ -9,6 +9,7 @@
 //! | tools of the types `google_search`, `enterprise_search`, `url_context`, `google_maps`, `code_execution`, or named so alone | Google's | refused |
 //! | `container`, `mcp_servers`, tools of a dated type such as `web_search_20250305` | Anthropic's | refused |
 //! | `documents`, `citation_options` | Cohere's | refused |
+//! | `prompt_cache_key`, `prompt_cache_retention` | OpenAI's Responses API | dropped: cache hints |
 //! | `safety_mode` | Cohere's | dropped: what is said around its own prompts |
 //!
 //! What the provider finds or runs is in the answer's text alone.
@@ -32,7 +33,9 @@ const GOOGLES: [(&str, &str, bool); 3] = [
     ("cachedContent", "cached_content", true),
 ];
 /// The same of those who have one spelling.
-const OTHERS: [(Vendor, &str, bool); 5] = [
+const OTHERS: [(Vendor, &str, bool); 7] = [
+    (Vendor::OpenAi, "prompt_cache_key", false),
+    (Vendor::OpenAi, "prompt_cache_retention", false),
     (Vendor::Anthropic, "container", true),
     (Vendor::Anthropic, "mcp_servers", true),
     (Vendor::Cohere, "documents", true),
@@ -121,6 +124,7 @@ pub(crate) fn known(own: &[Own], wire: Wire) -> Result<Vec<&Own>, Untranslatable
         (Wire::GenerateContent, Vendor::Google),
         (Wire::Messages, Vendor::Anthropic),
         (Wire::CohereChat, Vendor::Cohere),
+        (Wire::Responses, Vendor::OpenAi),
     ];
     let (known, foreign): (Vec<_>, Vec<_>) =
         own.iter().partition(|own| vendors.contains(&(wire, own.vendor)));

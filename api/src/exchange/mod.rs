@@ -38,6 +38,8 @@ mod embeddings_test;
 #[cfg(test)]
 mod gemini_test;
 #[cfg(test)]
+mod model_rules_test;
+#[cfg(test)]
 mod own_test;
 #[cfg(test)]
 mod pairs_test;

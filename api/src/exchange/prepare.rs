@@ -276,13 +276,10 @@ fn carrier(endpoint: Endpoint, body: &Bytes, target: &Target<'_>) -> Result<Wire
     Ok(match target.has {
         Has::ChatOnly if wire == Wire::Responses => Wire::ChatCompletions,
         Has::Responses if wire == Wire::ChatCompletions && has_responses => {
-            let read = || {
-                let request = (client.codec()?.decode_request)(body).ok()?;
-                // A chat client that does not ask for thought gets what OpenAI says to it.
-                let asks = client != Wire::ChatCompletions || request.reasoning.effort.is_some();
-                asks.then_some(request)
-            };
-            let needs = openai_chat::needs_responses(target.model, read);
+            let deployed =
+                (target.schema == Schema::AzureOpenAi).then(|| openai_chat::deployed_model(target.model));
+            let needs =
+                openai_chat::needs_responses(deployed.as_deref().unwrap_or(target.model), client, body);
             if needs { Wire::Responses } else { wire }
         }
         Has::ChatOnly | Has::Responses => wire,

@@ -33,6 +33,9 @@ use crate::wire::Wire;
 /// Of `FunctionObject` at OpenAI, `ToolName` at Bedrock.
 const MOST_OF_NAME: usize = 64;
 
+/// The minimum of `max_output_tokens` in OpenAI's API description. Clients probe a model with `max_tokens: 1`.
+const MIN_RESPONSES_OUTPUT_TOKENS: u64 = 16;
+
 /// What becomes of an id that is not taken: as much of it as there is room for, and a number that tells it from others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Ids {
@@ -69,7 +72,9 @@ pub(super) fn suit(
     let most = if wire == Wire::Messages { 2 * MOST_OF_NAME } else { MOST_OF_NAME };
     rename_tools(request, most);
     billing_line::remove_from_turns(&mut request.turns);
-    if wire != Wire::Responses {
+    if wire == Wire::Responses {
+        request.max_output = request.max_output.map(|max| max.max(MIN_RESPONSES_OUTPUT_TOKENS));
+    } else {
         turn_order::group_tool_results(&mut request.turns);
     }
     if is_chat && !is_openais {

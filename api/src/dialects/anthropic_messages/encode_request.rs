@@ -173,7 +173,8 @@ fn fitting(
     target: &EncodeTarget<'_>,
 ) -> (Budget, Sampling) {
     let bounds = Bounds { model: target.model, max_output: request.max_output, cap: target.output_cap };
-    let budget = budget::fit(&reasoning(request, conversation, target.model), bounds);
+    let mut budget = budget::fit(&reasoning(request, conversation, target.model), bounds);
+    budget.effort = budget.effort.and_then(|effort| models::output_effort(target.model, effort));
     let sampling = sampling(&request.sampling, &budget, models::samplers(target.model));
     (budget, sampling)
 }

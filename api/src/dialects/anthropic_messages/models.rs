@@ -76,8 +76,20 @@ pub(super) fn thinking(model: &str) -> Thinking {
 
 /// The effort that `model` is asked for so that it comes nearest to the wish: `xhigh` came after Claude 4.6.
 pub(super) fn effort(model: &str, wish: Effort) -> Effort {
-    let knows_xhigh = !(is_any(model, UP_TO_4_0) || is_any(model, UP_TO_4_5) || is_any(model, UP_TO_4_6));
+    let knows_xhigh = ![UP_TO_4_0, UP_TO_4_5, UP_TO_4_6, &["claude-mythos-preview"]]
+        .iter()
+        .any(|names| is_any(model, names));
     if wish == Effort::Xhigh && !knows_xhigh { Effort::High } else { wish }
+}
+
+/// The `output_config.effort` that `model` accepts. Before Claude 4.6 only Opus 4.5 has the field, up to `high`
+/// (Anthropic's "What's new in Claude 4.5").
+pub(super) fn output_effort(model: &str, effort: Effort) -> Option<Effort> {
+    if thinking(model) == Thinking::Budget {
+        model.contains("claude-opus-4-5").then(|| effort.min(Effort::High))
+    } else {
+        Some(effort)
+    }
 }
 
 /// Whether `model` thinks where nobody says anything of it.

@@ -1,7 +1,7 @@
 //! What a model's id tells: how it can be told to think, and how its searches are billed.
 //!
 //! Up to Gemini 2.5 thinking has a budget in tokens, from Gemini 3 on a level, and each refuses or misreads the other's
-//! word. Levels `LOW` and `HIGH` are taken by all who have levels.
+//! word. Levels `LOW` and `HIGH` are accepted by all text models with levels.
 
 /// How a model is told to think.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -12,6 +12,10 @@ pub(super) enum Thinking {
     Budget(Bounds),
     /// A level; `MEDIUM` may be unknown to it.
     Level { medium: Medium },
+    /// `MINIMAL` or `HIGH`: Flash image models (Google's image generation guide).
+    MinimalOrHigh,
+    /// It thinks, but has no setting for how much: other image models.
+    Fixed,
     /// Not a known model: whatever was said is said.
     Any,
 }
@@ -46,6 +50,9 @@ pub(super) fn thinking(model: &str) -> Thinking {
     };
     match version {
         (0 | 1, _) | (2, 0..=4) => Thinking::Never,
+        (2, _) if generates_images(model) => Thinking::Never,
+        _ if generates_images(model) && variant.starts_with("flash") => Thinking::MinimalOrHigh,
+        _ if generates_images(model) => Thinking::Fixed,
         (2, _) if variant.starts_with("pro") => {
             Thinking::Budget(Bounds { least: 128, most: 32_768, off: 128 })
         }
@@ -56,6 +63,11 @@ pub(super) fn thinking(model: &str) -> Thinking {
         (3, 0) if variant.starts_with("pro") => Thinking::Level { medium: Medium::Unknown },
         (_, _) => Thinking::Level { medium: Medium::Known },
     }
+}
+
+/// Whether `model` can return images.
+pub(super) fn generates_images(model: &str) -> bool {
+    model.contains("-image") || model.contains("nano-banana")
 }
 
 /// Whether `model` wants calls signed.

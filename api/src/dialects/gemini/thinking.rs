@@ -35,6 +35,11 @@ pub(super) fn config(reasoning: &Reasoning, model: &str, max_output: Option<u64>
         Thinking::Never => return None,
         Thinking::Budget(bounds) => (Some(budget(*mode, *effort, (bounds, max_output))), None),
         Thinking::Level { medium } => (None, level(*mode, *effort, medium)),
+        Thinking::MinimalOrHigh => {
+            let level = |effort| if effort < Effort::Medium { "MINIMAL" } else { "HIGH" };
+            (None, reasoning.in_efforts().map(level))
+        }
+        Thinking::Fixed => (None, None),
         Thinking::Any => match (mode, effort) {
             (Some(ReasoningMode::Off), _) => (Some(0), None),
             (Some(ReasoningMode::Budget(tokens)), _) => (Some(signed(*tokens)), None),

@@ -157,10 +157,13 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
 
 /// How much the model is asked to reason. It may be told not to where it would refuse something else.
 fn effort(request: &Request, model: &str) -> Option<Effort> {
-    if !request.tools.is_empty() && models::reasons_or_calls(model) {
+    if !request.tools.is_empty() && models::reasons_or_calls(model) && models::can_answer_at_once(model) {
         return Some(Effort::None);
     }
     let effort = models::effort(model, request.reasoning.in_efforts());
+    if effort == Some(Effort::Max) && models::has_max_effort(model) {
+        return Some(Effort::Xhigh);
+    }
     let unless_told = !request.stop.is_empty() && effort.is_none() && models::can_answer_at_once(model);
     if unless_told { Some(Effort::None) } else { effort }
 }

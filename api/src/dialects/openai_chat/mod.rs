@@ -12,6 +12,7 @@
 //! | `cache_control` | content parts, tools, tool calls and messages | Anthropic's cache mark |
 //! | `is_error` | `tool` messages | the tool failed |
 
+mod api_choice;
 mod decode_message;
 mod decode_request;
 mod encode_message;
@@ -22,12 +23,12 @@ mod stream_decoder;
 mod stream_encoder;
 mod wire;
 
+pub(crate) use api_choice::{deployed_model, needs_responses};
 pub(super) use decode_message::{content, data_url, image, is_pdf, object, plain, tool_call as earlier_call};
 pub(super) use decode_request::{function, tier, tool_choice};
 pub(super) use encode_message::{Body, Message, Said, Url, messages, url};
 pub(super) use encode_request::{DEFAULT_SCHEMA_NAME, MAX_USER_BYTES, max_output};
-pub(crate) use models::needs_responses;
-pub(super) use models::{effort, reasons};
+pub(super) use models::{effort, never_reasons, reasons};
 pub(super) use reply::tool_call as call;
 pub(super) use wire::{CallRead, CallWritten, Spoken};
 

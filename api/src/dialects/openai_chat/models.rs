@@ -6,16 +6,19 @@
 //! | o1, o3, o4 | `low` to `high` |
 //! | GPT-5 | `minimal` to `high` |
 //! | GPT-5.1 | `none`, and `low` to `high` |
-//! | GPT-5.2 and later | `none`, and `low` to `xhigh` |
+//! | GPT-5.2 to 5.5 | `none`, and `low` to `xhigh` |
+//! | GPT-5.6, GPT-6 Sol and Luna, GPT-6.1 Terra | `none`, and `low` to `max` |
+//! | Astra, GPT-6.1 Sol and later | `low` to `max` |
+//! | `-deep-research` | `medium` |
 //! | `-codex` | `low` to `high`, from `-codex-max` and 5.2 on to `xhigh` |
 //! | `-pro` | `high`; from 5.2 on `medium` to `xhigh` |
 //!
 //! The API's refusals name what it takes: "Unsupported value: 'minimal' is not supported with the 'gpt-5.1' model. Supported
-//! values are: 'none', 'low', 'medium', and 'high'." Codex's own list of models has the rest. A later model is taken for one
-//! like the last.
+//! values are: 'none', 'low', 'medium', and 'high'." The rest is from Codex's model list, OpenAI's deployment checklist
+//! (GPT-5.6) and ComfyUI's reference of its OpenAI node (GPT-6). An unknown later model is never sent `none`.
 
-use crate::canonical::Effort::{self, High, Low, Medium, Minimal, None as Off, Xhigh};
-use crate::canonical::{ReasoningMode, Request};
+use crate::canonical::Effort::{self, High, Low, Max, Medium, Minimal, None as Off, Xhigh};
+
 use crate::tokenizer::is_openais;
 
 /// From here on functions are refused beside `reasoning_effort`, and reasoning is the default: only an effort of `none`
@@ -25,12 +28,14 @@ const FUNCTIONS_OR_REASONING: (u32, u32) = (5, 4);
 /// True for a model that calls functions only while it does not reason. Ids of others, also those of another vendor's
 /// gateway (`openai/gpt-…`), tell nothing.
 pub(super) fn reasons_or_calls(model: &str) -> bool {
-    model.strip_prefix("gpt-").and_then(version).is_some_and(|version| version >= FUNCTIONS_OR_REASONING)
+    generation(model) >= FUNCTIONS_OR_REASONING
 }
 
 /// What an upstream is asked for so that it comes nearest to the wish; nothing where the model refuses to be asked.
 pub(in crate::dialects) fn effort(model: &str, wish: Option<Effort>) -> Option<Effort> {
-    let (wish, Some(efforts)) = (wish?, efforts(model)) else { return wish };
+    let (wish, Some(efforts)) = (wish?, efforts(model).or_else(|| other_vendors_efforts(model))) else {
+        return wish;
+    };
     efforts.iter().find(|effort| **effort >= wish).or(efforts.last()).copied()
 }
 
@@ -48,16 +53,29 @@ pub(super) fn can_answer_at_once(model: &str) -> bool {
     efforts(model).is_some_and(|efforts| efforts.contains(&Off))
 }
 
+/// Whether it is an OpenAI model with the effort `max`, which only the Responses API accepts: chat completions returns
+/// "Supported values are: 'low', 'medium', 'high', and 'xhigh'" for gpt-6-astra.
+pub(super) fn has_max_effort(model: &str) -> bool {
+    efforts(model).is_some_and(|efforts| efforts.contains(&Max))
+}
+
+/// Whether the model is known to have no reasoning settings.
+pub(in crate::dialects) fn never_reasons(model: &str) -> bool {
+    efforts(model).is_some_and(<[Effort]>::is_empty)
+}
+
 /// The least comes first. None: the name does not tell.
 fn efforts(model: &str) -> Option<&'static [Effort]> {
-    if !is_openais(model) {
+    let (model, generation) = (base_name(model), generation(model));
+    if !is_openais(model) && generation < (7, 0) {
         return None;
     }
     let is = |variant: &str| model.contains(variant);
     let reasons_since_o1 = model.starts_with('o') && !is("o1-mini") && !is("o1-preview");
-    let generation = model.strip_prefix("gpt-").and_then(version).unwrap_or_default();
+
     Some(match generation {
         _ if is("-chat") => &[],
+        _ if is("-deep-research") => &[Medium],
         _ if reasons_since_o1 || model.starts_with("codex-") => &[Low, Medium, High],
         (..5, _) => &[],
         (5, 0) if is("-pro") => &[High],
@@ -66,17 +84,44 @@ fn efforts(model: &str) -> Option<&'static [Effort]> {
         (5, 1) if !is("-codex") => &[Off, Low, Medium, High],
         _ if is("-pro") => &[Medium, High, Xhigh],
         _ if is("-codex") => &[Low, Medium, High, Xhigh],
-        _ => &[Off, Low, Medium, High, Xhigh],
+        (5, ..6) => &[Off, Low, Medium, High, Xhigh],
+        (5, _) | (6, 0) if !is("-astra") && !is("-cyber") && !is("-rosalind") => {
+            &[Off, Low, Medium, High, Xhigh, Max]
+        }
+        (6, 1) if is("-terra") => &[Off, Low, Medium, High, Xhigh, Max],
+        _ => &[Low, Medium, High, Xhigh, Max],
     })
 }
 
-/// Whether a request for `model` is one that only the Responses API takes whole: it has tools, and asks for thought or
-/// leaves that to the model. `read` is called where the model makes it matter.
-pub(crate) fn needs_responses(model: &str, read: impl FnOnce() -> Option<Request>) -> bool {
-    let Some(request) = reasons_or_calls(model).then(read).flatten() else { return false };
-    let thinks = request.reasoning.mode != Some(ReasoningMode::Off);
-    // Texts that end an answer, and likelihoods as chats have them, are known to chat completions alone.
-    thinks && !request.tools.is_empty() && request.stop.is_empty() && request.likelihoods.is_none()
+/// The efforts of other models behind OpenAI-compatible APIs, lowest first. `None`: the client's is sent unchanged.
+fn other_vendors_efforts(model: &str) -> Option<&'static [Effort]> {
+    let is = |prefixes: &[&str]| prefixes.iter().any(|prefix| model.starts_with(prefix));
+    Some(match model {
+        // The three levels of its prompt format; hosts such as Together reject the others.
+        _ if model.contains("gpt-oss") => &[Low, Medium, High],
+        // xAI's reasoning guide. At Google, the same limits as in `gemini/models.rs`.
+        _ if is(&["grok-4.3", "gemini-2.5-flash"]) => &[Off, Low, Medium, High],
+        _ if is(&["grok-4.5", "gemini-2.5-pro", "gemini-3"]) => &[Low, Medium, High],
+        // xAI's error: "Model … does not support parameter reasoningEffort".
+        _ if is(&["grok-4.20", "grok-build"]) && !model.contains("multi-agent") => &[],
+        _ => return None,
+    })
+}
+
+/// The model without a fine-tune's affixes (`ft:gpt-4.1:acme::id`) or Bedrock's prefix (`us.openai.gpt-6-sol`).
+pub(super) fn base_name(model: &str) -> &str {
+    match model.strip_prefix("ft:") {
+        Some(tuned) => tuned.split_once(':').map_or(tuned, |(base, _)| base),
+        None => model.split_once("openai.").map_or(model, |(_, base)| base),
+    }
+}
+
+/// The GPT version, or `(0, 0)`. Azure writes 3.5 as `gpt-35`.
+pub(super) fn generation(model: &str) -> (u32, u32) {
+    match base_name(model).strip_prefix("gpt-").and_then(version) {
+        Some((major @ 10.., 0)) => (major / 10, major % 10),
+        version => version.unwrap_or_default(),
+    }
 }
 
 /// The leading `5` or `5.4`, followed by nothing or by a variant's name.
@@ -89,7 +134,6 @@ fn version(id: &str) -> Option<(u32, u32)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::canonical::Effort::Max;
 
     #[test]
     fn models_are_asked_in_words_that_they_take() {
@@ -109,7 +153,7 @@ mod tests {
             ("gpt-5.1-codex",        Some(Xhigh),    Some(High),     true),
             ("gpt-5.2",              Some(Max),      Some(Xhigh),    true),
             ("gpt-5.6",              None,           None,           true),  // by default
-            ("gpt-7",                Some(Off),      Some(Off),      false),
+            ("gpt-7",                Some(Off),      Some(Low),      true),  // unknown
             ("o3-mini",              Some(Off),      Some(Low),      true),
             ("gpt-4o",               Some(High),     None,           false),
             ("deepseek-v4",          Some(Max),      Some(Max),      false), // whose rules are not these

@@ -31,7 +31,9 @@ struct Body<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     top_p: Option<f64>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    tools: Vec<WireTool<'a>>,
+    tools: Vec<AnyTool<'a>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    truncation: Option<&'static str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     tool_choice: Option<WireChoice<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -44,6 +46,13 @@ struct Body<'a> {
     user: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     service_tier: Option<&'static str>,
+}
+
+#[derive(Serialize)]
+#[serde(untagged)]
+enum AnyTool<'a> {
+    Function(WireTool<'a>),
+    Hosted { r#type: &'static str },
 }
 
 #[derive(Serialize)]
@@ -98,18 +107,22 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
     let effort = openai_chat::effort(target.model, request.reasoning.in_efforts());
     let takes_samplers = !openai_chat::reasons(target.model, effort);
     let (has_tools, likelihoods) = (!request.tools.is_empty(), request.likelihoods.as_ref());
+    // Otherwise: "Encrypted content is not supported with this model".
+    let encrypted = (!openai_chat::never_reasons(target.model)).then_some(ENCRYPTED);
     let body = Body {
         model: target.model,
         input: encode_message::items(&request.turns)?,
         max_output_tokens: max_output(request.max_output, target.output_cap),
         stream: request.stream.then_some(true),
         store: false,
-        include: [ENCRYPTED].into_iter().chain(likelihoods.map(|_| LOGPROBS)).collect(),
+        include: encrypted.into_iter().chain(likelihoods.map(|_| LOGPROBS)).collect(),
         top_logprobs: likelihoods.map(|wish| wish.others).filter(|others| *others > 0),
         // The other samplers have no field here, and are hints on how to draw like these.
         temperature: request.sampling.temperature.filter(|_| takes_samplers),
         top_p: request.sampling.top_p.filter(|_| takes_samplers),
-        tools: request.tools.iter().map(tool).collect(),
+        tools: tools(request, target.model),
+        // Required by this model (OpenAI's computer use guide).
+        truncation: target.model.starts_with("computer-use").then_some("auto"),
         tool_choice: request.tool_choice.as_ref().filter(|_| has_tools).map(tool_choice),
         parallel_tool_calls: request.parallel_tool_calls.filter(|_| has_tools),
         reasoning: reasoning(&request.reasoning, effort),
@@ -121,6 +134,16 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
         }),
     };
     Ok(written(&body))
+}
+
+/// Deep research models reject a request without a data source (OpenAI's deep research guide), and no other dialect can
+/// name one.
+fn tools<'a>(request: &'a Request, model: &str) -> Vec<AnyTool<'a>> {
+    let mut tools: Vec<_> = request.tools.iter().map(tool).map(AnyTool::Function).collect();
+    if model.contains("-deep-research") {
+        tools.push(AnyTool::Hosted { r#type: "web_search_preview" });
+    }
+    tools
 }
 
 /// Here a function is strict unless it says otherwise; everywhere else it is the other way round.

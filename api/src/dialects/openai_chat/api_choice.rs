@@ -1,0 +1,54 @@
+//! Decides when a request to an OpenAI model needs the Responses API instead of chat completions.
+
+use super::models::{base_name, can_answer_at_once, generation, has_max_effort, reasons_or_calls};
+use crate::canonical::Effort;
+use crate::tokenizer::is_openais;
+use crate::wire::Wire;
+
+/// Models for which chat completions returns "This model is only supported in v1/responses", by prefix and by variant.
+/// Source: what `ResponsesModel` adds to `ChatModel` in OpenAI's SDK.
+const RESPONSES_ONLY_PREFIXES: [&str; 4] = ["codex-", "computer-use", "gpt-daybreak", "gpt-rosalind"];
+const RESPONSES_ONLY_VARIANTS: [&str; 5] = ["pro", "codex", "cyber", "rosalind", "deep"];
+/// Variants since GPT-6. In earlier names these are words of an Azure deployment's owner.
+const INDUSTRY_VARIANTS: [&str; 2] = ["law", "healthcare"];
+
+/// `body` is decoded only if the model makes it matter. A request that cannot be translated stays with chat
+/// completions, since a proxy may serve the model there.
+pub(crate) fn needs_responses(model: &str, client: Wire, body: &[u8]) -> bool {
+    let responses_only = is_responses_only(model);
+    if !responses_only && !reasons_or_calls(model) {
+        return false;
+    }
+    let Some(Ok(request)) = client.codec().map(|codec| (codec.decode_request)(body)) else { return false };
+    // The Responses API has no stop sequences.
+    if !request.stop.is_empty() {
+        return false;
+    }
+    if responses_only {
+        return true;
+    }
+    let (effort, has_tools) = (request.reasoning.in_efforts(), !request.tools.is_empty());
+    let wants_max = effort == Some(Effort::Max) && has_max_effort(model);
+    if !can_answer_at_once(model) {
+        return has_tools || wants_max;
+    }
+    // A chat request that sets no effort passes through.
+    let passes = client == Wire::ChatCompletions && request.reasoning.effort.is_none();
+    let reasons = !passes && effort != Some(Effort::None);
+    reasons && (has_tools || wants_max) && request.likelihoods.is_none()
+}
+
+/// The model that an Azure deployment is named after, such as `gpt-5-codex` for `EU-GPT-5-Codex`.
+pub(crate) fn deployed_model(deployment: &str) -> String {
+    let mut name = deployment.to_ascii_lowercase().replace('_', "-");
+    name.split_off(name.find("gpt-").unwrap_or(0))
+}
+
+fn is_responses_only(model: &str) -> bool {
+    let model = base_name(model);
+    let has = |variants: &[&str]| model.split('-').any(|word| variants.contains(&word));
+    let is_o_series = model.starts_with('o') && is_openais(model);
+    RESPONSES_ONLY_PREFIXES.iter().any(|prefix| model.starts_with(prefix))
+        || ((is_o_series || generation(model) >= (5, 0)) && has(&RESPONSES_ONLY_VARIANTS))
+        || (generation(model) >= (6, 0) && has(&INDUSTRY_VARIANTS))
+}
