@@ -270,7 +270,7 @@ impl Said {
                     value.pass();
                     0
                 }
-                "content" | "output" => Self::Content.cost(value, scale, depth),
+                "content" | "output" | "images" => Self::Content.cost(value, scale, depth),
                 "text" => Self::Message.cost(value, scale, depth),
                 _ => {
                     scale.look_for_references(name, *value);
@@ -287,7 +287,7 @@ impl Said {
 }
 
 /// Types of parts that show an image, in each dialect's words.
-const IMAGES: [&str; 3] = ["image_url", "image", "input_image"];
+const IMAGES: [&str; 4] = ["image_url", "image", "input_image", "image_generation_call"];
 
 /// How many answers completions give: one a prompt; a list of numbers is one prompt in tokens.
 fn prompts(mut value: Walk<'_>) -> u64 {

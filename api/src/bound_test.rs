@@ -17,6 +17,8 @@ fn texts_are_bounded_by_their_bytes_and_not_by_what_stands_around_them() {
         (Chat, r#"{"messages":[{"role":"user","content":"\u00e4"}]}"#, tokens + 2, 1, "escapes count as what they stand for"),
         (Chat, r#"{"messages":[{"role":"assistant","content":null,"tool_calls":[1]}]}"#, tokens + 3, 1, "no text"),
         (Chat, r#"{"messages":[{"role":"user","content":[{"type":"image_url","image_url":{"url":"data:…"}}]}]}"#, tokens + 2 + IMAGE_TOKENS, 1, "an image, whatever its bytes"),
+        (Chat, r#"{"messages":[{"role":"assistant","images":[{"type":"image_url","image_url":{"url":"data:…"}}]}]}"#, tokens + 2 + IMAGE_TOKENS, 1, "a generated image"),
+        (Responses, r#"{"input":[{"type":"image_generation_call","result":"AAAA"}]}"#, tokens + IMAGE_TOKENS, 1, "a generated image"),
         (Chat, r#"{"messages":[],"tools":[{"a":1}]}"#, REQUEST_TOKENS + TOOLS_TOKENS + 9, 1, "tools, with what is said of them"),
         (Chat, r#"{"messages":[],"response_format":{"a":1},"stop":"end","unknown":["text"]}"#, REQUEST_TOKENS + 7 + 5 + 8, 1, "whatever is no plain setting"),
         (Chat, r#"{"messages":[],"n":3}"#, REQUEST_TOKENS, 3, "several answers"),

@@ -1,13 +1,13 @@
 //! A streamed answer between dialects, event by event.
 //!
 //! ```text
-//! Started (Text | Thinking* Signature | RedactedThinking | ToolCallStarted ToolCallArguments*)* Stopped Usage* Ended
+//! Started (Text | Image | Thinking* Signature | RedactedThinking | ToolCallStarted ToolCallArguments*)* Stopped Usage* Ended
 //! ```
 //!
 //! Usage may come at any time and is cumulative: the last one counts. `Failed` may take the place of anything after
 //! the start, and nothing follows it. An encoder copes with a stream that lacks `Started` or `Stopped`.
 
-use super::{Chosen, Stop, Usage};
+use super::{Chosen, Image, Stop, Usage};
 use crate::error::ErrorKind;
 
 /// One step of a streamed answer.
@@ -20,6 +20,7 @@ pub(crate) enum Event {
         usage: Option<Usage>,
     },
     Text(String),
+    Image(Image),
     /// Tokens of the text that came last.
     Chosen(Vec<Chosen>),
     Thinking(String),

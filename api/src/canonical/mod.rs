@@ -4,6 +4,7 @@
 
 mod echo;
 mod event;
+mod image;
 mod json;
 mod likelihood;
 mod own;
@@ -13,6 +14,7 @@ pub mod usage;
 
 pub(crate) use echo::{Echo, OwnTool, ToolKind};
 pub(crate) use event::Event;
+pub(crate) use image::{Image, ImageOutput};
 pub(crate) use json::{Json, Place};
 pub(crate) use likelihood::{Chosen, Likelihoods, Likely};
 pub(crate) use own::{Own, OwnKind, Vendor};

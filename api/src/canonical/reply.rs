@@ -1,6 +1,6 @@
 //! A whole answer between dialects.
 
-use super::{Chosen, Usage};
+use super::{Chosen, Image, Usage};
 
 /// One whole answer, read from one dialect, to be written in another.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -21,6 +21,7 @@ pub(crate) struct Reply {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Block {
     Text(String),
+    Image(Image),
     Thinking {
         text: String,
         signature: Option<String>,

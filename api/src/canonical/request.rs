@@ -4,7 +4,7 @@
 //! honour is refused by that dialect's reader, so an encoder never has to guess what it was given. A provider's own fields that a
 //! client of another dialect sends are in `own`, unread.
 
-use super::{Echo, Json, Likelihoods, Own, Place};
+use super::{Echo, ImageOutput, Json, Likelihoods, Own, Place};
 
 /// One request, read from one dialect, to be written in another.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -29,6 +29,7 @@ pub(crate) struct Request {
     pub(crate) user: Option<String>,
     pub(crate) tier: Option<Tier>,
     pub(crate) likelihoods: Option<Likelihoods>,
+    pub(crate) image_output: Option<ImageOutput>,
     /// What one provider's API alone has.
     pub(crate) own: Vec<Own>,
     /// For the answer; no upstream is told.

@@ -138,6 +138,7 @@ pub(super) fn request(dice: &mut Dice, carrier: Carrier) -> Request {
         tier: dice.maybe(|dice| dice.pick(&[Tier::Auto, Tier::Standard])).filter(|_| knows_users),
         likelihoods: likelihoods(dice, carrier),
         own: Vec::new(),
+        image_output: None,
         echo: Echo::default(),
     }
 }

@@ -4,7 +4,7 @@ use super::{
     Codec, anthropic_messages, bedrock_converse, cohere_chat, gemini, openai_chat, openai_responses,
 };
 use crate::canonical::{
-    Block, Chosen, Content, Document, Likely, OutputFormat, Part, Reply, Request, Role, Source, Stop,
+    Block, Chosen, Content, Document, Image, Likely, OutputFormat, Part, Reply, Request, Role, Source, Stop,
     StopReason, ToolChoice, Usage,
 };
 
@@ -58,6 +58,10 @@ pub(super) static UPSTREAMS: [Upstream; 6] = [
     Upstream { name: "Bedrock's Converse",    codec: &bedrock_converse::CODEC,   model: "anthropic.claude-sonnet-4-5-v1:0" },
     Upstream { name: "Cohere's chat",         codec: &cohere_chat::CODEC,        model: "command-a-plus-05-2026" },
 ];
+
+fn image() -> Image {
+    Image { media_type: "image/png".to_owned(), data: "AAECAw==".to_owned() }
+}
 
 fn parts(request: &Request) -> impl Iterator<Item = &Part> {
     request.turns.iter().flat_map(|turn| &turn.parts)
@@ -373,8 +377,9 @@ fn ended(reason: StopReason) -> Reply {
 }
 
 #[rustfmt::skip]
-pub(super) static ANSWERS: [Answer; 15] = [
+pub(super) static ANSWERS: [Answer; 16] = [
     ("text",                            || ended(StopReason::EndTurn),                          |r| r.blocks == text()),
+    ("a generated image",               || reply(vec![Block::Image(image())], StopReason::EndTurn, USAGE), |r| r.blocks == [Block::Image(image())] || r.blocks == [Block::Text(image().markdown())]),
     ("several calls at once",           || reply(calls(), StopReason::ToolUse, USAGE),          |r| r.blocks.len() == 2 && r.stop.reason == StopReason::ToolUse),
     ("thinking",                        || reply(thinking(None), StopReason::EndTurn, USAGE),   |r| matches!(&r.blocks[0], Block::Thinking { text, .. } if text == "t")),
     ("the signature of thinking",       || reply(thinking(Some("c2ln")), StopReason::EndTurn, USAGE), |r| matches!(&r.blocks[0], Block::Thinking { signature: Some(by), .. } if by == "c2ln")),

@@ -24,6 +24,10 @@ Where client and backend speak the same dialect everything passes as it is and n
 - **refused**: the client gets 422, which names this field
 - **–**: the client's dialect can't say it
 
+Messages and Cohere responses have no image type, so a generated image is carried as Markdown text with a data URL.
+Images are read from Gemini, responses and chat backends; from the others, the row shows only that such text is carried.
+[Endpoints](../deploy/docs/endpoints.md) has the rules that depend on the model.
+
 ";
 
 #[test]

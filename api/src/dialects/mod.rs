@@ -129,7 +129,8 @@
 //! | `SAFETY` and the other filters, a blocked prompt | `content_filter`, `refusal`; written as `SAFETY` |
 //! | `MALFORMED_FUNCTION_CALL` and other failures of the model | an error, so that the client tries again |
 //! | `promptTokenCount` + `toolUsePromptTokenCount`; `candidatesTokenCount` + `thoughtsTokenCount` | input and output tokens, thoughts as reasoning |
-//! | generated images, citations, safety ratings | dropped |
+//! | generated images | `images`; for messages clients Markdown with a data URL |
+//! | draft images in thoughts, citations, safety ratings | dropped |
 //!
 //! | Cohere | chat, Anthropic |
 //! | --- | --- |
@@ -154,6 +155,7 @@
 mod balance;
 mod call_ids;
 mod fields;
+mod image_output;
 mod in_turn;
 mod likelihoods;
 mod open_calls;

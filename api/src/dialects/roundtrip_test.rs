@@ -149,6 +149,7 @@ fn events(reply: &Reply, dice: &mut Dice) -> Vec<Event> {
                 events.extend(cut(text, dice).map(Event::Thinking));
                 events.extend(signature.clone().map(Event::Signature));
             }
+            Block::Image(image) => events.push(Event::Image(image.clone())),
             Block::RedactedThinking { data } => {
                 events.push(Event::RedactedThinking { data: data.clone() });
             }
@@ -222,6 +223,7 @@ pub(super) fn collected(events: &[Event]) -> Reply {
                 };
                 *signature = Some(signed.clone());
             }
+            Event::Image(image) => reply.blocks.push(Block::Image(image.clone())),
             Event::RedactedThinking { data } => {
                 reply.blocks.push(Block::RedactedThinking { data: data.clone() });
             }

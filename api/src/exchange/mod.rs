@@ -5,6 +5,7 @@ mod billing_line;
 mod counting;
 mod estimate;
 mod foreign;
+mod image_history;
 mod kept;
 mod parts;
 mod prepare;
@@ -37,6 +38,8 @@ mod counting_test;
 mod embeddings_test;
 #[cfg(test)]
 mod gemini_test;
+#[cfg(test)]
+mod images_test;
 #[cfg(test)]
 mod model_rules_test;
 #[cfg(test)]

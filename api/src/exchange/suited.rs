@@ -20,7 +20,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use super::{billing_line, turn_order};
+use super::{billing_line, image_history, turn_order};
 use crate::canonical::{Content, Part, Place, Request, Role, Tool, ToolChoice, Turn};
 use crate::dialects::anthropic_messages::{ONE_JSON_OBJECT, fit_schemas, refuses_to_go_on};
 use crate::dialects::bedrock_converse::{accepts_result_images, can_say_none};
@@ -72,6 +72,7 @@ pub(super) fn suit(
     let most = if wire == Wire::Messages { 2 * MOST_OF_NAME } else { MOST_OF_NAME };
     rename_tools(request, most);
     billing_line::remove_from_turns(&mut request.turns);
+    image_history::place(&mut request.turns, wire, model);
     if wire == Wire::Responses {
         request.max_output = request.max_output.map(|max| max.max(MIN_RESPONSES_OUTPUT_TOKENS));
     } else {

@@ -185,7 +185,9 @@ fn note(event: &Event, seen: &mut Seen) {
         Event::Stopped(_) => seen.written = true,
         Event::Ended => seen.complete = true,
         Event::Failed { message, kind } => seen.fail(|| ApiError::of_kind(*kind, message.clone())),
-        Event::Signature(_)
+        // Base64 is not text: the tokens of an image are in the usage.
+        Event::Image(_)
+        | Event::Signature(_)
         | Event::RedactedThinking { .. }
         | Event::Chosen(_)
         | Event::ToolCallStarted { .. } => {}

@@ -53,6 +53,7 @@ pub(super) fn decode(body: &[u8]) -> Result<Request, Untranslatable> {
         tier: tier(&mut fields)?,
         likelihoods: None,
         own: Vec::new(),
+        image_output: None,
         echo: Echo::default(),
     };
     fields.ignore(HARMLESS);

@@ -10,7 +10,7 @@ use super::models::{self, Samplers, Thinking};
 use crate::canonical::{
     Json, OutputFormat, Reasoning, ReasoningMode, Request, Sampling, Tier, Tool, ToolChoice,
 };
-use crate::dialects::{EncodeTarget, likelihoods, schema, written};
+use crate::dialects::{EncodeTarget, image_output, likelihoods, schema, written};
 use crate::error::Untranslatable;
 
 /// Below this Anthropic refuses `top_p` while the model thinks.
@@ -119,6 +119,7 @@ struct Metadata<'a> {
 }
 
 pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec<u8>, Untranslatable> {
+    image_output::refuse(request)?;
     likelihoods::refuse(request)?;
     let conversation = encode_message::conversation(&request.turns)?;
     let (budget, sampling) = fitting(request, &conversation, target);

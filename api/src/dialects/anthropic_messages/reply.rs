@@ -62,6 +62,8 @@ pub(super) fn encode(reply: &Reply) -> Vec<u8> {
 fn written(block: &Block) -> BlockWritten<'_> {
     match block {
         Block::Text(text) => BlockWritten::Text { text },
+        // `ContentBlock` in Anthropic's SDK has no image.
+        Block::Image(image) => BlockWritten::MarkdownImage { text: image.markdown() },
         Block::Thinking { text, signature } => {
             BlockWritten::Thinking { thinking: text, signature: signature.as_deref().unwrap_or_default() }
         }

@@ -91,6 +91,7 @@ impl EventEncoder for Encoder {
                 self.start(id, model, out);
             }
             Event::Text(_)
+            | Event::Image(_)
             | Event::Thinking(_)
             | Event::Signature(_)
             | Event::RedactedThinking { .. }
@@ -146,6 +147,7 @@ impl Encoder {
                 }
                 self.delta(Delta::Text { text }, out);
             }
+            Event::Image(image) => self.content(&Event::Text(image.markdown()), out),
             Event::Thinking(text) => {
                 self.open_thinking(out);
                 self.delta(Delta::Thinking { thinking: text }, out);

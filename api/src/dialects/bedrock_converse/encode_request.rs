@@ -14,7 +14,7 @@ use crate::canonical::{
 use crate::dialects::anthropic_messages::{
     self, Bounds, Budget, ONE_JSON_OBJECT, Samplers, WireChoice, WireThinking,
 };
-use crate::dialects::{EncodeTarget, likelihoods, schema, written};
+use crate::dialects::{EncodeTarget, image_output, likelihoods, schema, written};
 use crate::error::Untranslatable;
 
 #[derive(Serialize)]
@@ -169,6 +169,7 @@ struct NovaInference {
 }
 
 pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec<u8>, Untranslatable> {
+    image_output::refuse(request)?;
     likelihoods::refuse(request)?;
     let family = Family::of(target.model);
     let caches = if family.caches() { Caches::Yes } else { Caches::No };

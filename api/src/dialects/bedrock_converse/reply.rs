@@ -105,9 +105,15 @@ struct MessageWritten<'a> {
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
 enum BlockWritten<'a> {
+    #[serde(rename = "text")]
+    MarkdownImage(String),
     Text(&'a str),
     ReasoningContent(ThoughtWritten<'a>),
-    ToolUse { tool_use_id: &'a str, name: &'a str, input: Input<'a> },
+    ToolUse {
+        tool_use_id: &'a str,
+        name: &'a str,
+        input: Input<'a>,
+    },
 }
 
 #[derive(Serialize)]
@@ -143,6 +149,7 @@ pub(super) fn encode(reply: &Reply) -> Vec<u8> {
 fn written(block: &Block) -> BlockWritten<'_> {
     match block {
         Block::Text(text) => BlockWritten::Text(text),
+        Block::Image(image) => BlockWritten::MarkdownImage(image.markdown()),
         Block::Thinking { text, signature } => {
             let signature = signature.as_deref();
             BlockWritten::ReasoningContent(ThoughtWritten::ReasoningText { text, signature })

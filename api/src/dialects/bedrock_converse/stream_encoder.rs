@@ -46,6 +46,7 @@ impl EventEncoder for Encoder {
             Event::Thinking(text) => {
                 self.delta(Kind::Thinking, &json!({"reasoningContent": {"text": text}}), out);
             }
+            Event::Image(image) => self.encode(&Event::Text(image.markdown()), out),
             Event::Signature(signature) => {
                 self.delta(Kind::Thinking, &json!({"reasoningContent": {"signature": signature}}), out);
                 self.close(out);

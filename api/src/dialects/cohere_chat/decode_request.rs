@@ -49,6 +49,7 @@ pub(super) fn decode(body: &[u8]) -> Result<Request, Untranslatable> {
             .filter(|wished| *wished)
             .map(|_| Likelihoods { others: 0, place }),
         own: Vec::new(),
+        image_output: None,
         echo: Echo::default(),
     };
     fields.ignore(HARMLESS);

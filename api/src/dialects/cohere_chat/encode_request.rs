@@ -10,7 +10,7 @@ use crate::canonical::{
 };
 use crate::dialects::anthropic_messages::budget_of_effort;
 use crate::dialects::openai_chat::max_output;
-use crate::dialects::{EncodeTarget, schema, written};
+use crate::dialects::{EncodeTarget, image_output, schema, written};
 use crate::error::Untranslatable;
 
 /// What Cohere takes at most of wishes how to draw; they are hints, so what is beyond is the nearest that is taken.
@@ -95,6 +95,7 @@ struct Format<'a> {
 }
 
 pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec<u8>, Untranslatable> {
+    image_output::refuse(request)?;
     if let Some(wish) = request.likelihoods.as_ref().filter(|wish| wish.others > 0) {
         let place = &wish.place;
         let why = "log probabilities are available of the chosen tokens only.";

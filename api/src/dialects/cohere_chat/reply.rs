@@ -95,8 +95,16 @@ struct MessageWritten<'a> {
 #[derive(Serialize)]
 #[serde(tag = "type", rename_all = "snake_case")]
 enum PartWritten<'a> {
-    Text { text: &'a str },
-    Thinking { thinking: &'a str },
+    #[serde(rename = "text")]
+    MarkdownImage {
+        text: String,
+    },
+    Text {
+        text: &'a str,
+    },
+    Thinking {
+        thinking: &'a str,
+    },
 }
 
 pub(super) fn encode(reply: &Reply) -> Vec<u8> {
@@ -117,6 +125,9 @@ fn message(blocks: &[Block]) -> MessageWritten<'_> {
     for block in blocks {
         match block {
             Block::Text(text) => message.content.push(PartWritten::Text { text }),
+            Block::Image(image) => {
+                message.content.push(PartWritten::MarkdownImage { text: image.markdown() });
+            }
             Block::Thinking { text, .. } if text.is_empty() => {}
             Block::Thinking { text, .. } if calls => message.tool_plan.get_or_insert_default().push_str(text),
             Block::Thinking { text, .. } => message.content.push(PartWritten::Thinking { thinking: text }),

@@ -65,6 +65,7 @@ impl EventEncoder for Encoder {
                 self.start(id, out);
             }
             Event::Text(_)
+            | Event::Image(_)
             | Event::Thinking(_)
             | Event::Signature(_)
             | Event::RedactedThinking { .. }
@@ -98,6 +99,7 @@ impl Encoder {
     fn content(&mut self, event: &Event, out: &mut Vec<u8>) {
         match event {
             Event::Text(text) => self.piece(Kind::Text, text, None, out),
+            Event::Image(image) => self.content(&Event::Text(image.markdown()), out),
             Event::Thinking(text) => self.piece(Kind::Thinking, text, None, out),
             // They belong to a text that was said already.
             Event::Chosen(chosen) => {

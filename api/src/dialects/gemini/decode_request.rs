@@ -7,7 +7,7 @@ use crate::canonical::{
     JsonSchema, Likelihoods, OutputFormat, Request, Role, Sampling, Tool, ToolChoice, Turn,
 };
 use crate::dialects::fields::Fields;
-use crate::dialects::schema;
+use crate::dialects::{image_output, schema};
 use crate::error::Untranslatable;
 
 /// Settings of Google's own filters, and names for its bills.
@@ -114,11 +114,7 @@ fn read_config(mut config: Fields<'_>, request: &mut Request) -> Result<(), Untr
     let wished = config.optional("responseLogprobs")?.unwrap_or(false);
     let others = config.optional("logprobs")?.unwrap_or(0);
     request.likelihoods = Some(Likelihoods { others, place }).filter(|_| wished);
-    if let Some(modalities) = config.optional::<Vec<String>>("responseModalities")?
-        && modalities.iter().any(|modality| modality != "TEXT")
-    {
-        return Err(config.refuse("responseModalities", "only text can be asked for."));
-    }
+    request.image_output = image_output::from_modalities(&mut config, "responseModalities")?;
     request.max_output = config.optional("maxOutputTokens")?;
     request.sampling = Sampling {
         temperature: config.optional("temperature")?,

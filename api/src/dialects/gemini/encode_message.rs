@@ -204,14 +204,25 @@ fn assistant(parts: &[Part], signatures: Signatures) -> Result<Vec<PartWritten<'
                 }
             }
         } else if let Some(mut written) = said(part)? {
-            if shown || written.function_call.is_some() || !call_follows(&parts[at + 1..]) {
+            if shown
+                || written.function_call.is_some()
+                || written.inline_data.is_some()
+                || !call_follows(&parts[at + 1..])
+            {
                 written.thought_signature = signed_by.take().map(Into::into);
             }
             made.push(written);
         }
     }
     made.extend(signed_by.map(PartWritten::signature));
-    if signatures == Signatures::Required {
+    if signatures == Signatures::RequiredOnImages {
+        for (at, part) in made.iter_mut().filter(|part| !part.thought).enumerate() {
+            if at == 0 || part.inline_data.is_some() {
+                part.thought_signature.get_or_insert(UNSIGNED.into());
+            }
+        }
+    }
+    if signatures != Signatures::Optional {
         // Of calls that were made at once only the first one is signed.
         let first = made.iter_mut().find(|part| part.function_call.is_some());
         if let Some(call) = first {

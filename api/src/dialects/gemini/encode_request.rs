@@ -8,7 +8,7 @@ use super::models;
 use super::thinking::{self, Config};
 use super::wire::{ContentWritten, PartWritten};
 use crate::canonical::{Json, OutputFormat, Request, Tool, ToolChoice};
-use crate::dialects::{EncodeTarget, written};
+use crate::dialects::{EncodeTarget, image_output, written};
 use crate::error::Untranslatable;
 
 #[derive(Serialize)]
@@ -89,9 +89,22 @@ struct GenerationConfig<'a> {
     response_logprobs: Option<bool>,
     #[serde(skip_serializing_if = "Option::is_none")]
     logprobs: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    response_modalities: Option<[&'static str; 2]>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    image_config: Option<ImageConfig>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct ImageConfig {
+    aspect_ratio: &'static str,
 }
 
 pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec<u8>, Untranslatable> {
+    if !models::generates_images(target.model) {
+        image_output::refuse(request)?;
+    }
     let conversation = encode_message::conversation(&request.turns, models::signatures(target.model))?;
     let has_tools = !request.tools.is_empty();
     let functions = || request.tools.iter().map(function).collect();
@@ -144,6 +157,12 @@ fn generation_config<'a>(request: &'a Request, target: &EncodeTarget<'_>) -> Gen
         thinking_config: thinking::config(&request.reasoning, target.model, max_output_tokens),
         response_logprobs: request.likelihoods.as_ref().map(|_| true),
         logprobs: request.likelihoods.as_ref().map(|wish| wish.others).filter(|others| *others > 0),
+        response_modalities: request.image_output.as_ref().map(|_| ["TEXT", "IMAGE"]),
+        image_config: request
+            .image_output
+            .as_ref()
+            .and_then(|output| output.aspect_ratio)
+            .map(|aspect_ratio| ImageConfig { aspect_ratio }),
     }
 }
 

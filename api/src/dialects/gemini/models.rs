@@ -40,6 +40,9 @@ pub(super) enum Medium {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Signatures {
     Required,
+    /// Also on the first part after the thoughts and on each image (Gemini 3 developer guide): "Image part is missing a
+    /// thought_signature".
+    RequiredOnImages,
     Optional,
 }
 
@@ -73,6 +76,7 @@ pub(super) fn generates_images(model: &str) -> bool {
 /// Whether `model` wants calls signed.
 pub(super) fn signatures(model: &str) -> Signatures {
     match gemini(model) {
+        Some(((3.., _), _)) if generates_images(model) => Signatures::RequiredOnImages,
         Some(((version, _), _)) if version >= 3 => Signatures::Required,
         Some(_) | None => Signatures::Optional,
     }

@@ -56,7 +56,8 @@ fn read(candidate: Candidate<'_>, ids: &mut CallIds) -> Result<(Vec<Block>, Stop
 }
 
 /// `open` is the text of thoughts that no signature has closed. A signature stands on the part that follows them.
-fn part(part: Part<'_>, (blocks, open): (&mut Vec<Block>, &mut Option<String>), ids: &mut CallIds) {
+fn part(mut part: Part<'_>, (blocks, open): (&mut Vec<Block>, &mut Option<String>), ids: &mut CallIds) {
+    let image = part.take_image();
     let text = said(part.text);
     let is_thought = part.thought == Some(true);
     if let (true, Some(more)) = (is_thought, &text) {
@@ -76,6 +77,7 @@ fn part(part: Part<'_>, (blocks, open): (&mut Vec<Block>, &mut Option<String>), 
         (Some(text), _) => blocks.push(Block::Text(text)),
         (None, _) => {}
     }
+    blocks.extend(image.map(Block::Image));
     if let Some(call) = part.function_call {
         blocks.push(Block::ToolCall {
             id: ids.next(said(call.id)),
@@ -104,6 +106,7 @@ pub(super) fn encode(reply: &Reply) -> Vec<u8> {
 fn written(block: &Block) -> Vec<PartWritten<'_>> {
     match block {
         Block::Text(text) => vec![PartWritten::text(text)],
+        Block::Image(image) => vec![PartWritten::image(image)],
         Block::Thinking { text, signature } => {
             let thought = (!text.is_empty()).then(|| PartWritten::thought(text));
             let signature = signature.as_deref().map(|by| PartWritten::signature(signature::written(by)));

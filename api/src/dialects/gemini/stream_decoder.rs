@@ -81,8 +81,9 @@ impl Decoder {
         }
     }
 
-    fn part(&mut self, part: Part<'_>, out: &mut Vec<Event>) {
+    fn part(&mut self, mut part: Part<'_>, out: &mut Vec<Event>) {
         let is_thought = part.thought == Some(true);
+        let image = part.take_image();
         let text = said(part.text);
         if is_thought {
             out.extend(text.clone().map(Event::Thinking));
@@ -92,6 +93,7 @@ impl Decoder {
             Sealed::Redacted(data) => Event::RedactedThinking { data },
         }));
         out.extend(text.filter(|_| !is_thought).map(Event::Text));
+        out.extend(image.map(Event::Image));
         if let Some(call) = part.function_call {
             let index = self.calls;
             self.calls += 1;

@@ -36,6 +36,7 @@ impl EventEncoder for Encoder {
                 self.usage = *usage;
             }
             Event::Text(text) => self.part(PartWritten::text(text), out),
+            Event::Image(image) => self.part(PartWritten::image(image), out),
             Event::Thinking(text) => self.part(PartWritten::thought(text), out),
             Event::Signature(by) => self.part(PartWritten::signature(signature::written(by)), out),
             Event::RedactedThinking { data } => {

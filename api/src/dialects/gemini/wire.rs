@@ -8,6 +8,7 @@ use serde_json::value::RawValue;
 use super::logprobs::{LogprobsRead, LogprobsWritten};
 use super::usage::{UsageRead, UsageWritten};
 use crate::borrowed::{Count, Text};
+use crate::canonical::Image;
 use crate::dialects::writer::{long, long_if_any};
 
 /// An answer, or a chunk of one.
@@ -58,6 +59,26 @@ pub(super) struct Part<'a> {
     pub(super) thought_signature: Option<Text<'a>>,
     #[serde(borrow)]
     pub(super) function_call: Option<Call<'a>>,
+    #[serde(borrow)]
+    inline_data: Option<Blob<'a>>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Blob<'a> {
+    #[serde(borrow, default)]
+    mime_type: Text<'a>,
+    #[serde(borrow, default)]
+    data: Text<'a>,
+}
+
+impl Part<'_> {
+    /// The generated image. Images in thoughts are drafts of it (Google's image generation guide).
+    pub(super) fn take_image(&mut self) -> Option<Image> {
+        let Blob { mime_type, data } = self.inline_data.take()?;
+        let is_final = self.thought != Some(true) && mime_type.starts_with("image/");
+        is_final.then(|| Image { media_type: mime_type.0.into_owned(), data: data.0.into_owned() })
+    }
 }
 
 #[derive(Deserialize)]
@@ -145,6 +166,10 @@ pub(crate) struct PartWritten<'a> {
 impl<'a> PartWritten<'a> {
     pub(super) fn text(text: impl Into<Cow<'a, str>>) -> Self {
         Self { text: Some(text.into()), ..Self::default() }
+    }
+
+    pub(super) fn image(Image { media_type, data }: &'a Image) -> Self {
+        Self { inline_data: Some(InlineData { mime_type: media_type, data }), ..Self::default() }
     }
 
     pub(super) fn thought(text: &'a str) -> Self {

@@ -1,5 +1,7 @@
 //! Decides when a request to an OpenAI model needs the Responses API instead of chat completions.
 
+use memchr::memmem;
+
 use super::models::{base_name, can_answer_at_once, generation, has_max_effort, reasons_or_calls};
 use crate::canonical::Effort;
 use crate::tokenizer::is_openais;
@@ -16,7 +18,9 @@ const INDUSTRY_VARIANTS: [&str; 2] = ["law", "healthcare"];
 /// completions, since a proxy may serve the model there.
 pub(crate) fn needs_responses(model: &str, client: Wire, body: &[u8]) -> bool {
     let responses_only = is_responses_only(model);
-    if !responses_only && !reasons_or_calls(model) {
+    // `modalities` or `responseModalities`. Only the Responses API has the image generation tool.
+    let may_want_images = || is_openais(model) && memmem::find(body, b"odalities\"").is_some();
+    if !responses_only && !reasons_or_calls(model) && !may_want_images() {
         return false;
     }
     let Some(Ok(request)) = client.codec().map(|codec| (codec.decode_request)(body)) else { return false };
@@ -24,8 +28,11 @@ pub(crate) fn needs_responses(model: &str, client: Wire, body: &[u8]) -> bool {
     if !request.stop.is_empty() {
         return false;
     }
-    if responses_only {
+    if responses_only || request.image_output.is_some() {
         return true;
+    }
+    if !reasons_or_calls(model) {
+        return false;
     }
     let (effort, has_tools) = (request.reasoning.in_efforts(), !request.tools.is_empty());
     let wants_max = effort == Some(Effort::Max) && has_max_effort(model);

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use super::SOUNDS;
+use super::{SOUNDS, images};
 use crate::canonical::{Content, Document, Part, Place, Role, Sound, Source, Turn};
 use crate::dialects::fields::{Fields, Objects, TextOrParts};
 use crate::dialects::thinking;
@@ -47,6 +47,12 @@ fn assistant(message: &mut Fields<'_>) -> Result<Vec<Part>, Untranslatable> {
     message.only("function_call", &[], "it is deprecated; use `tool_calls`.")?;
     let mut parts = thinking(message)?;
     parts.extend(content(message, part)?);
+    let generated = message.objects("images")?.map(|image| {
+        let mut image = image?;
+        image.ignore(&["index"]);
+        part(image)
+    });
+    images::append(&mut parts, generated.collect::<Result<_, _>>()?);
     let refusal: Option<String> = message.optional("refusal")?;
     parts.extend(refusal.map(|text| plain(Content::Text(text), message.place())));
     for call in message.objects("tool_calls")? {

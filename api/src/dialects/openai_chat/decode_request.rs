@@ -8,7 +8,7 @@ use crate::canonical::{
     Tool, ToolChoice,
 };
 use crate::dialects::fields::Fields;
-use crate::dialects::own;
+use crate::dialects::{image_output, own};
 use crate::error::Untranslatable;
 
 /// Fields that only help the provider or are the gateway's own business; dropping them changes no answer.
@@ -47,6 +47,7 @@ pub(super) fn decode(body: &[u8]) -> Result<Request, Untranslatable> {
         user,
         tier: tier(&mut fields)?,
         likelihoods: likelihoods(&mut fields)?,
+        image_output: image_output::from_modalities(&mut fields, "modalities")?,
         own,
         echo: Echo::default(),
     };
@@ -62,11 +63,6 @@ pub(super) fn decode(body: &[u8]) -> Result<Request, Untranslatable> {
 fn refuse_what_nobody_carries(fields: &mut Fields<'_>) -> Result<(), Untranslatable> {
     fields.only("n", &["1"], "only one answer can be asked for.")?;
     fields.only("logit_bias", &["{}"], "tokens cannot be biased.")?;
-    if let Some(modalities) = fields.optional::<Vec<String>>("modalities")?
-        && modalities.iter().any(|modality| modality != "text")
-    {
-        return Err(fields.refuse("modalities", "only text can be asked for."));
-    }
     fields.only("functions", &["[]"], "it is deprecated; use `tools`.")?;
     fields.only("function_call", &[], "it is deprecated; use `tool_choice`.")
 }

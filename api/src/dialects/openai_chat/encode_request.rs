@@ -7,7 +7,7 @@ use serde::Serialize;
 use super::encode_message::{self, Message};
 use super::{CapField, models};
 use crate::canonical::{Effort, Json, OutputFormat, Request, Sampling, Tier, Tool, ToolChoice};
-use crate::dialects::{EncodeTarget, schema, written};
+use crate::dialects::{EncodeTarget, image_output, schema, written};
 use crate::error::Untranslatable;
 
 /// OpenAI refuses longer names of end users. The name is a hint, so a longer one is left out.
@@ -112,6 +112,7 @@ struct Described<'a> {
 }
 
 pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec<u8>, Untranslatable> {
+    image_output::refuse(request)?;
     let has_tools = !request.tools.is_empty();
     let effort = effort(request, target.model);
     let reasons = models::reasons(target.model, effort);

@@ -8,6 +8,7 @@
 //! | `reasoning_content` (read also as `reasoning`) | message, delta | the thinking's text |
 //! | `thinking_blocks` | message, delta | `{type: thinking, thinking, signature}` or `{type: redacted_thinking, data}`; in a stream each element is a whole block with its `index`, sent once when its signature is known. Send them back in the assistant's message as they are |
 //! | `thinking` | request | Anthropic's `thinking`, in place of or beside `reasoning_effort` |
+//! | `images` | message, delta | generated images, as `image_url` parts with data URLs |
 //! | `top_k` | request | as in Anthropic's API |
 //! | `cache_control` | content parts, tools, tool calls and messages | Anthropic's cache mark |
 //! | `is_error` | `tool` messages | the tool failed |
@@ -17,6 +18,7 @@ mod decode_message;
 mod decode_request;
 mod encode_message;
 mod encode_request;
+mod images;
 mod models;
 mod reply;
 mod stream_decoder;

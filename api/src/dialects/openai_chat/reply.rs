@@ -2,6 +2,7 @@
 
 use serde::Serialize;
 
+use super::images::{self, ImageWritten};
 use super::wire::{
     Answer, CallRead, CallWritten, LogprobsRead, LogprobsWritten, Said, Spoken, ThinkingRead,
     ThinkingWritten, UsageWritten,
@@ -56,6 +57,7 @@ fn blocks(message: Said<'_>, ids: &mut CallIds) -> Vec<Block> {
         blocks.extend(bare.map(|text| Block::Thinking { text, signature: None }));
     }
     blocks.extend(said(Some(text)).map(Block::Text));
+    blocks.extend(images::read(&message.images).map(Block::Image));
     blocks.extend(said(message.refusal).map(Block::Text));
     blocks.extend(message.tool_calls.into_iter().flatten().map(|call| tool_call(call, ids)));
     blocks
@@ -110,6 +112,8 @@ struct Message<'a> {
     thinking_blocks: Vec<ThinkingWritten<'a>>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     tool_calls: Vec<CallWritten<'a>>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    images: Vec<ImageWritten<'a>>,
 }
 
 pub(super) fn encode(reply: &Reply) -> Vec<u8> {
@@ -137,10 +141,12 @@ fn message(blocks: &[Block]) -> Message<'_> {
         reasoning_content: None,
         thinking_blocks: Vec::new(),
         tool_calls: Vec::new(),
+        images: Vec::new(),
     };
     for block in blocks {
         match block {
             Block::Text(text) => message.content.get_or_insert_default().push_str(text),
+            Block::Image(image) => message.images.push(ImageWritten::new(message.images.len(), image)),
             Block::Thinking { text, signature } => {
                 message.reasoning_content.get_or_insert_default().push_str(text);
                 if let Some(signature) = signature {

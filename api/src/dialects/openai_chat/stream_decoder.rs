@@ -5,8 +5,8 @@
 
 use serde::Deserialize;
 
-use super::stop_reason;
 use super::wire::{Answer, CallRead, Choice, LogprobsRead, Said, Spoken, ThinkingRead};
+use super::{images, stop_reason};
 use crate::borrowed::Text;
 use crate::canonical::{Event, Stop, StopReason, ToolsAsked};
 use crate::dialects::balance::Balance;
@@ -135,6 +135,7 @@ impl Decoder {
             self.thinking = false;
             out.push(Event::Text(text));
         }
+        out.extend(images::read(&delta.images).map(Event::Image));
         if let Some(refusal) = said(delta.refusal) {
             self.phase = Phase::Refused;
             out.push(Event::Text(refusal));

@@ -4,6 +4,7 @@ use http::StatusCode;
 use serde::{Serialize, Serializer};
 
 use super::finish_reason;
+use super::images::ImageWritten;
 use super::wire::{LogprobsWritten, ThinkingWritten, UsageWritten};
 use crate::canonical::{Event, Stop, Usage};
 use crate::dialects::{EncoderOptions, EventEncoder, writer};
@@ -23,6 +24,8 @@ pub(super) struct Encoder {
     thinking: String,
     /// How many thinking blocks were sent.
     blocks: usize,
+    /// How many images were sent.
+    images: usize,
 }
 
 #[derive(Serialize)]
@@ -80,6 +83,8 @@ struct Delta<'a> {
     thinking_blocks: Option<[ThinkingWritten<'a>; 1]>,
     #[serde(skip_serializing_if = "Option::is_none")]
     tool_calls: Option<[Call<'a>; 1]>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    images: Option<[ImageWritten<'a>; 1]>,
 }
 
 #[derive(Serialize)]
@@ -146,6 +151,11 @@ impl EventEncoder for Encoder {
                 self.thinking.clear();
                 self.delta(Delta::text(text), out);
             }
+            Event::Image(image) => {
+                let images = Some([ImageWritten::new(self.images, image)]);
+                self.images += 1;
+                self.delta(Delta { images, ..Delta::default() }, out);
+            }
             Event::Thinking(text) => {
                 self.thinking.push_str(text);
                 self.delta(Delta::reasoning(text), out);
@@ -188,6 +198,7 @@ impl Encoder {
             stopped: false,
             thinking: String::new(),
             blocks: 0,
+            images: 0,
         }
     }
 

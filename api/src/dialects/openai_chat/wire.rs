@@ -87,6 +87,8 @@ pub(super) struct Said<'a> {
     pub(super) thinking_blocks: Option<Vec<ThinkingRead<'a>>>,
     #[serde(borrow)]
     pub(super) tool_calls: Option<Vec<CallRead<'a>>>,
+    #[serde(default)]
+    pub(super) images: serde_json::Value,
 }
 
 /// Content: text, or a list of parts, as Mistral's reasoning models send it: `text`, and `thinking` that is such a list in itself.

@@ -4,8 +4,8 @@ use std::borrow::Cow;
 
 use serde_json::value::RawValue;
 
-use super::signature;
 use super::tools::{self, SEARCH, Toolbox};
+use super::{images, signature};
 use crate::canonical::{Content, Document, Part, Place, Role, Source, Turn};
 use crate::dialects::fields::{Fields, Objects, TextOrParts};
 use crate::dialects::openai_chat::{data_url, is_pdf, object};
@@ -20,14 +20,8 @@ const HARMLESS_IN_ITEM: &[&str] =
 const HARMLESS_IN_PART: &[&str] = &["annotations", "detail", "logprobs", "prompt_cache_breakpoint"];
 
 /// What OpenAI ran for an earlier answer: the answer's text tells what came of it.
-const RAN_AT_OPENAI: [&str; 6] = [
-    "web_search_call",
-    "file_search_call",
-    "code_interpreter_call",
-    "image_generation_call",
-    "mcp_call",
-    "mcp_list_tools",
-];
+const RAN_AT_OPENAI: [&str; 5] =
+    ["web_search_call", "file_search_call", "code_interpreter_call", "mcp_call", "mcp_list_tools"];
 
 /// Reads `items` in their order. Tools that come with them join the others.
 pub(super) fn turns(items: Objects<'_>, tools: &mut Toolbox) -> Result<Vec<Turn>, Untranslatable> {
@@ -51,6 +45,13 @@ fn read(mut item: Fields<'_>, tools: &mut Toolbox) -> Result<(Role, Vec<Part>), 
     let read = match kind.as_deref() {
         None | Some("message") => message(&mut item)?,
         Some("reasoning") => (Role::Assistant, reasoning(&mut item)?),
+        // Its other fields describe how the image was made.
+        Some("image_generation_call") => {
+            let format: Option<String> = item.optional("output_format")?;
+            let data = item.optional::<String>("result")?.filter(|data| !data.is_empty());
+            let image = data.map(|data| plain(images::read(data, format.as_deref()).into(), item.place()));
+            return Ok((Role::Assistant, image.into_iter().collect()));
+        }
         Some("function_call") => {
             let arguments = object(item.required("arguments")?);
             (Role::Assistant, vec![call(&mut item, tools, arguments)?])

@@ -80,6 +80,7 @@ pub(super) fn decode(body: &[u8]) -> Result<Request, Untranslatable> {
         },
         stop: Vec::new(),
         tools: tools.tools,
+        image_output: tools.image_output,
         tool_choice: tool_choice(&mut fields, named_tool)?,
         parallel_tool_calls: fields.optional("parallel_tool_calls")?,
         reasoning,
@@ -146,6 +147,10 @@ fn said(role: Role, text: String, field: &str) -> Turn {
 
 fn named_tool(mut choice: Fields<'_>) -> Result<ToolChoice, Untranslatable> {
     let kind: Cow<'_, str> = choice.required("type")?;
+    // An image model generates without a tool call.
+    if kind == "image_generation" {
+        return choice.finish().map(|()| ToolChoice::Auto);
+    }
     if !matches!(&*kind, "function" | "custom") {
         return Err(choice.refuse("type", &format!("`{kind}` is not a choice that can be carried.")));
     }

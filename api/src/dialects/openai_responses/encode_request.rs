@@ -140,6 +140,9 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
 /// name one.
 fn tools<'a>(request: &'a Request, model: &str) -> Vec<AnyTool<'a>> {
     let mut tools: Vec<_> = request.tools.iter().map(tool).map(AnyTool::Function).collect();
+    if request.image_output.is_some() {
+        tools.push(AnyTool::Hosted { r#type: "image_generation" });
+    }
     if model.contains("-deep-research") {
         tools.push(AnyTool::Hosted { r#type: "web_search_preview" });
     }

@@ -11,6 +11,7 @@ mod decode_message;
 mod decode_request;
 mod encode_message;
 mod encode_request;
+mod images;
 mod reply;
 mod signature;
 mod stream_decoder;

@@ -47,7 +47,7 @@ fn is_refusal(item: &ItemRead<'_>) -> bool {
     item.content.iter().flatten().any(|part| !part.refusal.is_empty())
 }
 
-/// What runs at the provider is over when the answer comes, and says nothing to others' clients.
+/// Except for images, what runs at the provider is over when the answer comes, and says nothing to others' clients.
 fn blocks(item: ItemRead<'_>, ids: &mut CallIds) -> Vec<Block> {
     match &*item.r#type {
         "message" => {
@@ -55,6 +55,7 @@ fn blocks(item: ItemRead<'_>, ids: &mut CallIds) -> Vec<Block> {
             let texts = parts.flat_map(|part| [part.text, part.refusal]);
             texts.filter_map(|text| said(Some(text))).map(Block::Text).collect()
         }
+        "image_generation_call" => item.into_image().map(Block::Image).into_iter().collect(),
         "reasoning" => thought(&item).into_iter().collect(),
         "function_call" => vec![Block::ToolCall {
             id: ids.next(said(item.call_id)),

@@ -25,6 +25,8 @@ pub(super) struct Decoder {
     begun: Vec<u64>,
     /// The place of each call.
     calls: Vec<u64>,
+    /// How many images were delivered.
+    images: usize,
 }
 
 #[derive(Deserialize)]
@@ -134,6 +136,12 @@ impl Decoder {
                     );
                 }
             }
+            "image_generation_call" => {
+                if let Some(image) = item.into_image() {
+                    self.images += 1;
+                    out.push(Event::Image(image));
+                }
+            }
             "reasoning" => {
                 let thinking = Some(item.thinking()).filter(|text| !came && !text.is_empty());
                 let encrypted = item.encrypted_content.filter(|encrypted| !encrypted.is_empty());
@@ -158,8 +166,10 @@ impl Decoder {
         }
     }
 
-    fn end(&mut self, response: Option<Answer<'_>>, out: &mut Vec<Event>) {
+    fn end(&mut self, mut response: Option<Answer<'_>>, out: &mut Vec<Event>) {
         self.start(response.as_ref(), out);
+        let output = response.as_mut().and_then(|response| response.output.take()).unwrap_or_default();
+        out.extend(output.into_iter().filter_map(ItemRead::into_image).skip(self.images).map(Event::Image));
         let asked = if self.calls.is_empty() { ToolsAsked::None } else { ToolsAsked::Some };
         let reason = response.as_ref().map(Answer::stop_reason).unwrap_or_default();
         out.extend(

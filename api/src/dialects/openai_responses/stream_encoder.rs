@@ -63,6 +63,10 @@ impl EventEncoder for Encoder {
                 let at = open.unwrap_or_else(|| self.begin(Block::Text(String::new()), out));
                 self.grow(at, text, out);
             }
+            Event::Image(image) => {
+                let at = self.begin(Block::Image(image.clone()), out);
+                self.finish(at, "completed", out);
+            }
             Event::Thinking(text) => {
                 let at = self.thought(out);
                 self.grow(at, text, out);

@@ -108,7 +108,9 @@ impl Item {
     pub(super) fn is_whole(&self) -> bool {
         match self.block {
             Block::ToolCall { .. } => self.balance.is_whole(),
-            Block::Text(_) | Block::Thinking { .. } | Block::RedactedThinking { .. } => true,
+            Block::Text(_) | Block::Thinking { .. } | Block::Image(_) | Block::RedactedThinking { .. } => {
+                true
+            }
         }
     }
 
@@ -127,7 +129,7 @@ impl Item {
                 self.balance.feed(piece);
                 false
             }
-            Block::RedactedThinking { .. } => return,
+            Block::Image(_) | Block::RedactedThinking { .. } => return,
         };
         let (part, delta) = match &self.block {
             Block::Text(_) => ("response.content_part.added", "response.output_text.delta"),
@@ -139,7 +141,7 @@ impl Item {
                 // The text in them is known when they are whole.
                 ToolKind::Custom | ToolKind::Search => return,
             },
-            Block::RedactedThinking { .. } => return,
+            Block::Image(_) | Block::RedactedThinking { .. } => return,
         };
         if is_first {
             to.events.write(
@@ -182,6 +184,9 @@ impl Item {
             Block::Thinking { .. } => {
                 ("response.reasoning_summary_text.done", "response.reasoning_summary_part.done")
             }
+            Block::Image(_) => {
+                return to.events.write("response.image_generation_call.completed", &self.piece(), to.out);
+            }
             Block::RedactedThinking { .. } => return,
             Block::ToolCall { name, arguments, .. } => return self.say_call(name, arguments, to),
         };
@@ -218,7 +223,7 @@ impl Item {
     fn text(&self) -> Option<&str> {
         match &self.block {
             Block::Text(text) | Block::Thinking { text, .. } => Some(text),
-            Block::RedactedThinking { .. } | Block::ToolCall { .. } => None,
+            Block::Image(_) | Block::RedactedThinking { .. } | Block::ToolCall { .. } => None,
         }
     }
 
@@ -228,7 +233,7 @@ impl Item {
         match &self.block {
             Block::Text(_) => Piece { content_index: Some(0), logprobs: Some(Vec::new()), ..piece },
             Block::Thinking { .. } => Piece { summary_index: Some(0), ..piece },
-            Block::RedactedThinking { .. } | Block::ToolCall { .. } => piece,
+            Block::Image(_) | Block::RedactedThinking { .. } | Block::ToolCall { .. } => piece,
         }
     }
 
@@ -236,7 +241,7 @@ impl Item {
         match &self.block {
             Block::Text(_) => Some(Part::Text(PartWritten::text(text, chosen))),
             Block::Thinking { .. } => Some(Part::Summary(SummaryWritten { text })),
-            Block::RedactedThinking { .. } | Block::ToolCall { .. } => None,
+            Block::Image(_) | Block::RedactedThinking { .. } | Block::ToolCall { .. } => None,
         }
     }
 }

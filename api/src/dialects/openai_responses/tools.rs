@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | `function` | the same |
 //! | `custom`: takes any text, perhaps of a grammar | a function with one text `input`; the grammar goes into its description |
+//! | `image_generation` | image output, for models that have it |
 //! | `namespace` | its tools, as `namespace__tool`; of a longer name than APIs take the beginning is left out |
 //! | `tool_search` that the client answers | a function; what it finds joins the tools |
 //! | `tool_search` at OpenAI | nothing: tools that it would find later are given at once |
@@ -15,7 +16,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-use crate::canonical::{Json, Own, OwnTool, Tool, ToolKind};
+use crate::canonical::{ImageOutput, Json, Own, OwnTool, Tool, ToolKind};
 use crate::dialects::fields::{Fields, Objects};
 use crate::dialects::own;
 use crate::error::Untranslatable;
@@ -40,6 +41,7 @@ pub(super) struct Toolbox {
     pub(super) own: BTreeMap<String, OwnTool>,
     /// Those that run at one provider.
     pub(super) elsewhere: Vec<Own>,
+    pub(super) image_output: Option<ImageOutput>,
 }
 
 impl Toolbox {
@@ -65,6 +67,10 @@ impl Toolbox {
                 let inner = tool.objects("tools")?;
                 tool.finish()?;
                 inner.into_iter().try_for_each(|tool| self.add_one(Some(&name), tool?))
+            }
+            "image_generation" => {
+                self.image_output = Some(super::images::tool(tool)?);
+                Ok(())
             }
             "tool_search" => match tool.optional::<String>("execution")?.as_deref() {
                 Some("client") => self.search(tool),

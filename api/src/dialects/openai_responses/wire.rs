@@ -6,11 +6,11 @@ use serde::ser::SerializeMap;
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::value::RawValue;
 
-use super::{signature, tools};
+use super::{images, signature, tools};
 use crate::borrowed::{Count, Present, Text};
-use crate::canonical::{Block, Chosen, Echo, Json, StopReason, ToolKind, Usage};
+use crate::canonical::{Block, Chosen, Echo, Image, Json, StopReason, ToolKind, Usage};
 use crate::dialects::likelihoods::{TokenRead, TokenWritten};
-use crate::dialects::sealed;
+use crate::dialects::{said, sealed};
 
 /// The response object, whole or as a stream's events have it.
 #[derive(Deserialize)]
@@ -65,6 +65,10 @@ pub(super) struct ItemRead<'a> {
     pub(super) summary: Option<Vec<PartRead<'a>>>,
     #[serde(borrow)]
     pub(super) encrypted_content: Option<Text<'a>>,
+    #[serde(borrow)]
+    result: Option<Text<'a>>,
+    #[serde(borrow)]
+    output_format: Option<Text<'a>>,
 }
 
 #[derive(Deserialize)]
@@ -78,6 +82,12 @@ pub(super) struct PartRead<'a> {
 }
 
 impl ItemRead<'_> {
+    /// The result of an `image_generation_call` that succeeded.
+    pub(super) fn into_image(self) -> Option<Image> {
+        let data = said(self.result.filter(|_| &*self.r#type == "image_generation_call"))?;
+        Some(images::read(data, self.output_format.as_deref()))
+    }
+
     /// What a reasoning item shows: its summary, or where a model hides nothing its thinking itself.
     pub(super) fn thinking(&self) -> String {
         let joined = |parts: &Option<Vec<PartRead<'_>>>| {
@@ -311,6 +321,12 @@ pub(super) enum ItemWritten<'a> {
         name: &'a str,
         input: Cow<'a, str>,
     },
+    ImageGenerationCall {
+        id: &'a str,
+        status: &'static str,
+        output_format: &'a str,
+        result: Option<&'a str>,
+    },
     ToolSearchCall {
         id: &'a str,
         status: &'static str,
@@ -363,6 +379,12 @@ impl<'a> ItemWritten<'a> {
                 let content = if text.is_empty() { Vec::new() } else { part() };
                 Self::Message { id, status, role: "assistant", content }
             }
+            Block::Image(image) => {
+                // An image arrives whole, so it is never `incomplete`.
+                let result = (status != "in_progress").then_some(image.data.as_str());
+                let status = if result.is_some() { "completed" } else { status };
+                Self::ImageGenerationCall { id, status, output_format: images::format(image), result }
+            }
             Block::Thinking { text, signature } => {
                 let encrypted_content = signature.as_deref().map(signature::written);
                 Self::Reasoning { id, summary: SummaryWritten::of(text), encrypted_content }
@@ -398,6 +420,7 @@ impl<'a> ItemWritten<'a> {
 pub(super) fn item_id(block: &Block, answer: &str, index: usize) -> String {
     let kind = match block {
         Block::Text(_) => "msg",
+        Block::Image(_) => "ig",
         Block::Thinking { signature: Some(signature), .. } => match signature::of_openai(signature) {
             Some((id, _)) => return id.to_owned(),
             None => "rs",

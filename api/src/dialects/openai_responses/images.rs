@@ -1,0 +1,50 @@
+//! The image generation tool and its output item (`ImageGeneration` and `ImageGenerationCall` in OpenAI's SDK).
+
+use crate::canonical::{Image, ImageOutput};
+use crate::dialects::fields::Fields;
+use crate::error::Untranslatable;
+
+/// Settings of OpenAI's own image models. The output item names the actual format.
+const HINTS: &[&str] = &[
+    "action",
+    "input_fidelity",
+    "model",
+    "moderation",
+    "output_compression",
+    "output_format",
+    "partial_images",
+    "quality",
+];
+
+/// Reads the tool.
+pub(super) fn tool(mut tool: Fields<'_>) -> Result<ImageOutput, Untranslatable> {
+    let aspect_ratio = match tool.optional::<String>("size")?.as_deref() {
+        None | Some("auto") => None,
+        Some("1024x1024") => Some("1:1"),
+        Some("1536x1024") => Some("3:2"),
+        Some("1024x1536") => Some("2:3"),
+        Some(_) => return Err(tool.refuse("size", "it must be auto, 1024x1024, 1536x1024 or 1024x1536.")),
+    };
+    tool.only("background", &[r#""auto""#, r#""opaque""#], "transparency is not supported.")?;
+    tool.ignore(HINTS);
+    let place = tool.path_of("type");
+    tool.finish()?;
+    Ok(ImageOutput { aspect_ratio, place })
+}
+
+/// An item's `result`. Clients may send it back without `output_format`; then the file's magic number decides.
+pub(super) fn read(data: String, format: Option<&str>) -> Image {
+    let subtype = match format {
+        Some("svg") => "svg+xml",
+        Some(format) => format,
+        None if data.starts_with("/9j/") => "jpeg",
+        None if data.starts_with("UklGR") => "webp",
+        None => "png",
+    };
+    Image { media_type: format!("image/{subtype}"), data }
+}
+
+/// An item's `output_format`.
+pub(super) fn format(image: &Image) -> &str {
+    image.media_type.trim_start_matches("image/").trim_end_matches("+xml")
+}

@@ -1,0 +1,79 @@
+//! Generated images that a client sends back in its history.
+//!
+//! Only Gemini accepts an image in an assistant turn. Other models with known image input get it in the next user turn.
+//! The rest get a note, so that a conversation can continue on a text-only model.
+
+use crate::canonical::{Content, Image, Part, Place, Role, Source, Turn};
+use crate::wire::Wire;
+
+const MOVED: &str = "[The generated image is attached to the next message.]";
+const OMITTED: &str = "[A generated image is omitted here.]";
+
+/// The image types that OpenAI, Anthropic and Google all accept.
+const COMMON_TYPES: [&str; 3] = ["image/png", "image/jpeg", "image/webp"];
+
+/// Anthropic's error: "image exceeds 5 MB maximum". It counts the base64.
+const MAX_CLAUDE_IMAGE_BYTES: usize = 5_000_000;
+
+/// Puts the images of assistant turns where `model` accepts them.
+pub(super) fn place(turns: &mut Vec<Turn>, wire: Wire, model: &str) {
+    for mut turn in std::mem::replace(turns, Vec::with_capacity(turns.len())) {
+        let mut moved = Vec::new();
+        if turn.role == Role::Assistant {
+            parse_markdown(&mut turn.parts);
+            for part in &mut turn.parts {
+                let Content::Image(source) = &part.content else { continue };
+                if wire == Wire::GenerateContent && !is_svg(source) {
+                    continue;
+                }
+                if accepts(model, source) {
+                    let image = std::mem::replace(&mut part.content, Content::Text(MOVED.to_owned()));
+                    moved.push(plain(image, &part.place));
+                } else {
+                    part.content = Content::Text(OMITTED.to_owned());
+                }
+            }
+        }
+        turns.push(turn);
+        if !moved.is_empty() {
+            turns.push(Turn { role: Role::User, parts: moved });
+        }
+    }
+}
+
+/// Restores images that were delivered as Markdown: as text, one would fill the context window.
+fn parse_markdown(parts: &mut Vec<Part>) {
+    for mut part in std::mem::take(parts) {
+        if let Content::Text(text) = &mut part.content {
+            let mut rest = text.as_str();
+            while let Some((before, image, after)) = Image::split_markdown(rest) {
+                parts.extend(
+                    [Content::Text(before.to_owned()), image.into()]
+                        .map(|content| plain(content, &part.place)),
+                );
+                rest = after;
+            }
+            text.drain(..text.len() - rest.len());
+        }
+        parts.push(part);
+    }
+}
+
+fn accepts(model: &str, source: &Source) -> bool {
+    let is_claude = model.contains("claude");
+    let has_vision = is_claude
+        || ["gpt-4o", "gpt-4.1", "gpt-5", "gpt-6", "gemini"].iter().any(|name| model.contains(name));
+    let Source::Base64 { media_type, data } = source else { return has_vision };
+    has_vision
+        && COMMON_TYPES.contains(&media_type.as_str())
+        && (!is_claude || data.len() <= MAX_CLAUDE_IMAGE_BYTES)
+}
+
+/// OpenAI generates SVG, which no model accepts as an image.
+fn is_svg(source: &Source) -> bool {
+    matches!(source, Source::Base64 { media_type, .. } if media_type == "image/svg+xml")
+}
+
+fn plain(content: Content, place: &Place) -> Part {
+    Part { content, cache: None, place: place.clone() }
+}
