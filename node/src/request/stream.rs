@@ -103,11 +103,11 @@ impl Flow {
             patience,
             scratch: Vec::new(),
         };
-        if flow.upstream.is_end_stream() {
-            // Nobody asks for a body of no bytes, and there is nothing in it to be read.
+        if flow.has_last_byte() {
             match flow.metered.reply.reading.mode() {
-                Mode::Pass => flow.conclude(),
-                Mode::Collect | Mode::Gather | Mode::Stream => flow.end(),
+                // An empty body has no usage to parse.
+                Mode::Pass if flow.ready.is_empty() => flow.conclude(),
+                Mode::Pass | Mode::Collect | Mode::Gather | Mode::Stream => flow.end(),
             }
         }
         flow
@@ -170,12 +170,17 @@ impl Flow {
         self.metered.tick(now);
         self.patience.heard(now);
         match fed {
-            // A body of known length is over with its last byte: nobody asks for more of it.
-            Ok(()) if self.upstream.is_end_stream() => self.end(),
+            Ok(()) if self.has_last_byte() => self.end(),
             Ok(()) if self.patience.is_over(now) => self.break_off(End::TimedOut, &timed_out()),
             Ok(()) => {}
             Err(malformed) => self.break_off(End::UpstreamBroken, &upstream_cut(&malformed.message)),
         }
+    }
+
+    /// hyper stops polling a body once its `Content-Length` is written, so the response has to be settled with its last
+    /// byte. An HTTP/2 upstream may signal the end only in a later frame.
+    fn has_last_byte(&self) -> bool {
+        self.upstream.is_end_stream() || self.upstream.size_hint().exact() == Some(0)
     }
 
     fn end(&mut self) {
@@ -281,7 +286,9 @@ impl Body for ReplyBody {
         match self {
             Self::Known { left_bytes, .. } => SizeHint::with_exact(*left_bytes),
             Self::Flow(flow) => match flow.metered.reply.reading.mode() {
-                Mode::Pass => flow.upstream.size_hint(),
+                Mode::Pass => flow.upstream.size_hint().exact().map_or_else(SizeHint::default, |unread| {
+                    SizeHint::with_exact(unread + flow.ready.bytes() as u64)
+                }),
                 Mode::Collect | Mode::Gather | Mode::Stream => SizeHint::default(),
             },
             Self::Passing(passing) => passing.size_hint(),

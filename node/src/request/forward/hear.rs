@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use http::response::Parts;
 use http::{HeaderMap, HeaderValue, Response, StatusCode, header};
 use http_body_util::{BodyExt, Limited};
@@ -112,13 +111,17 @@ impl Attempt<'_> {
         mut body: Answer,
     ) -> Result<Content, Failed> {
         let mut ready = Vec::new();
-        while ready.iter().map(Bytes::len).sum::<usize>() <= SHORT {
+        let mut length = 0;
+        while length <= SHORT {
             // A body of known length is over with its last byte: nobody asks for more of it.
             let frame =
                 if body.is_end_stream() { Some(None) } else { within(self.limit(), body.frame()).await };
             let frame = frame.ok_or_else(|| self.timed_out(endpoint).half_way())?;
             let read = match frame {
-                Some(Ok(frame)) => frame.into_data().map_or(Ok(()), |data| reading.feed(data, &mut ready)),
+                Some(Ok(frame)) => frame.into_data().map_or(Ok(()), |data| {
+                    length += data.len();
+                    reading.feed(data, &mut ready)
+                }),
                 Some(Err(_)) => return Err(self.broken(endpoint, "it broke off").half_way()),
                 None => {
                     let whole = reading.finish(&mut ready);

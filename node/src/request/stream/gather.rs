@@ -66,6 +66,11 @@ impl Gather {
         Some(piece)
     }
 
+    /// The number of bytes that wait to be sent.
+    pub(super) const fn bytes(&self) -> usize {
+        self.held_bytes
+    }
+
     /// Whether there is nothing.
     pub(super) fn is_empty(&self) -> bool {
         self.pieces.is_empty()
