@@ -104,6 +104,7 @@ pub(super) fn compile(
                 table.add(NewEntry {
                     rule: Arc::clone(&compiled),
                     headers: headers.clone(),
+                    syntax: route.loaded.match_syntax(at),
                     attachments: Arc::clone(&attachments),
                     listing: listing.clone(),
                 });
@@ -264,3 +265,7 @@ fn candidate(
         body,
     })
 }
+
+#[cfg(test)]
+#[path = "rules_test.rs"]
+mod tests;

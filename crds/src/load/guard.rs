@@ -32,7 +32,17 @@ pub(super) fn of_object(origin: &Origin<'_>, json: &Value, lines: Lines) -> Opti
     let namespace = text("namespace").unwrap_or_else(|| DEFAULT_NAMESPACE.to_owned());
     let name = ResourceName { namespace, name: text("name").unwrap_or_default() };
     let (file, written) = (origin.file.to_owned(), origin.written.clone());
-    Some(Loaded { resource, kind, name, json: json.clone(), metadata, file, lines, written })
+    Some(Loaded {
+        resource,
+        kind,
+        name,
+        json: json.clone(),
+        metadata,
+        model_rules: Vec::new(),
+        file,
+        lines,
+        written,
+    })
 }
 
 /// Of a text that is no YAML.

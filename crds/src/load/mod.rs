@@ -22,7 +22,7 @@ use serde_json::Value;
 
 use crate::problem::{Place, Problem, Severity};
 use crate::resources::{Metadata, Resource};
-use crate::snapshot::ResourceName;
+use crate::snapshot::{MatchSyntax, ResourceName};
 
 use lines::Lines;
 use written::Item;
@@ -41,6 +41,8 @@ pub struct Loaded {
     /// The object with variables replaced, as JSON. Contains secrets where the resource does.
     pub json: Value,
     pub(crate) metadata: Metadata,
+    /// The indexes of the rules that were written with `models`.
+    model_rules: Vec<usize>,
     file: String,
     lines: Lines,
     written: Written,
@@ -135,6 +137,11 @@ fn read_document(document: &Document<'_>, variables: Variables<'_>) -> (Vec<Load
 }
 
 impl Loaded {
+    /// How the matches of an AIGatewayRoute's rule were written.
+    pub(crate) fn match_syntax(&self, rule: usize) -> MatchSyntax {
+        if self.model_rules.contains(&rule) { MatchSyntax::Models } else { MatchSyntax::Headers }
+    }
+
     /// Whether it is an object of an API server, where all that it names is to be found.
     pub(crate) fn is_of_api_server(&self) -> bool {
         self.file == API_SERVER

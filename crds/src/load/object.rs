@@ -97,6 +97,7 @@ fn load_one(
     loaded: &mut Vec<Loaded>,
     problems: &mut Vec<Problem>,
 ) {
+    let model_rules = short::model_rules(&json);
     if origin.written.variables.is_some() {
         short::complete(&mut json, &lines);
     }
@@ -123,7 +124,7 @@ fn load_one(
     };
     let name = ResourceName { namespace, name: metadata.name.clone() };
     let (kind, file, written) = (known.definition.kind, origin.file.to_owned(), origin.written.clone());
-    loaded.push(Loaded { resource, kind, name, json, metadata, file, lines, written });
+    loaded.push(Loaded { resource, kind, name, json, metadata, model_rules, file, lines, written });
 }
 
 /// An object of a kind that is served, with a name.

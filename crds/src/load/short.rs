@@ -43,6 +43,12 @@ pub(super) fn complete(object: &mut Value, lines: &Lines) {
     }
 }
 
+/// The indexes of the rules that have `models`. Call it before [`complete`], which replaces the field.
+pub(super) fn model_rules(object: &Value) -> Vec<usize> {
+    let rules = object["spec"]["rules"].as_array().into_iter().flatten().enumerate();
+    rules.filter(|(_, rule)| rule.get("models").is_some()).map(|(index, _)| index).collect()
+}
+
 fn items<'a>(of: &'a mut Map<String, Value>, name: &str) -> impl Iterator<Item = &'a mut Map<String, Value>> {
     let items = of.get_mut(name).and_then(Value::as_array_mut);
     items.into_iter().flatten().filter_map(Value::as_object_mut)

@@ -15,6 +15,7 @@ mod matching;
 mod mcp;
 mod quota;
 mod referred;
+mod specificity;
 mod table;
 pub(crate) mod tags;
 
@@ -64,6 +65,7 @@ pub(crate) use quota::{
     PriceRow, Taken,
 };
 pub(crate) use referred::selects;
+pub(crate) use specificity::MatchSyntax;
 pub(crate) use table::{Attachment, Listing, NewEntry, TableBuilder};
 
 /// The header that carries the request's model to the matches; set by the gateway, never by a client.

@@ -3,7 +3,7 @@
 //! ```text
 //! host ─▶ exact table ─▶ longest wildcard … shortest ─▶ table of no host
 //!            │
-//!            └─ model ─▶ entries that ask for exactly this model ┐ merged by rank, first that holds wins
+//!            └─ model ─▶ entries that ask for exactly this model ┐ merged by rank
 //!                        entries that ask for no exact model     ┘
 //! ```
 //!
@@ -17,6 +17,7 @@ use tollgate_api::models::ListedModel;
 
 use super::door::Doors;
 use super::host::ByHost;
+use super::specificity::{MatchSyntax, Specificity};
 use super::{Access, Door, HeaderMatch, HostPattern, MODEL_HEADER, Rule, ValueMatch};
 
 /// The compiled routes, indexed: looking a request up does not scan all routes.
@@ -42,6 +43,7 @@ struct HostTable {
 #[derive(Clone, Debug)]
 struct Entry {
     rank: usize,
+    specificity: Option<Specificity>,
     doors: Arc<[Door]>,
     headers: Arc<[HeaderMatch]>,
     rule: Arc<Rule>,
@@ -73,6 +75,7 @@ pub(crate) struct Listing {
 pub(crate) struct NewEntry {
     pub(crate) rule: Arc<Rule>,
     pub(crate) headers: Vec<HeaderMatch>,
+    pub(crate) syntax: MatchSyntax,
     pub(crate) attachments: Arc<[Attachment]>,
     /// None: the rule's models are not listed.
     pub(crate) listing: Option<Listing>,
@@ -91,6 +94,7 @@ impl RouteTable {
     /// None also where callers have something to prove: who calls this does not ask for it. See [`Self::find_guarded`].
     ///
     /// More specific hosts go first; then Gateway API's precedence: most header matches, older route, name, order.
+    /// Where `models` is involved, a more specific name overrides that order.
     pub fn find(&self, door: Door, host: &str, model: &str, headers: &HeaderMap) -> Option<&Arc<Rule>> {
         self.find_guarded(door, host, model, headers).filter(|rule| rule.access.is_none())
     }
@@ -105,12 +109,20 @@ impl RouteTable {
     ) -> Option<&Arc<Rule>> {
         for (_, table) in self.hosts.near(host) {
             let with_model = table.by_model.get(model).map_or(&[][..], Vec::as_slice);
+            let mut best: Option<&Entry> = None;
             for entry in merge(with_model, &table.other) {
                 #[cfg(test)]
                 self.looked_at.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
-                if entry.doors.contains(&door) && entry.holds(model, headers) {
-                    return Some(&entry.rule);
+                let is_better = best.is_none_or(|best| entry.overrides(best));
+                if is_better && entry.doors.contains(&door) && entry.holds(model, headers) {
+                    best = Some(entry);
+                    if entry.specificity.is_none_or(Specificity::is_exact) {
+                        break;
+                    }
                 }
+            }
+            if let Some(best) = best {
+                return Some(&best.rule);
             }
         }
         None
@@ -170,6 +182,10 @@ impl HostTable {
 }
 
 impl Entry {
+    fn overrides(&self, earlier: &Self) -> bool {
+        self.specificity.zip(earlier.specificity).is_some_and(|(own, earlier)| own.overrides(earlier))
+    }
+
     fn holds(&self, model: &str, headers: &HeaderMap) -> bool {
         self.headers.iter().all(|header| header.holds(model, headers))
     }
@@ -217,6 +233,7 @@ impl TableBuilder {
 }
 
 fn insert(table: &mut RouteTable, rank: usize, entry: NewEntry) {
+    let specificity = Specificity::of(&entry.headers, entry.syntax);
     let (models, headers): (Vec<_>, Vec<_>) =
         entry.headers.into_iter().partition(HeaderMatch::is_exact_model);
     let model = models.into_iter().find_map(|header| match header.value {
@@ -247,7 +264,13 @@ fn insert(table: &mut RouteTable, rank: usize, entry: NewEntry) {
             Some(model) => of_host.by_model.entry(model.clone()).or_default(),
             None => &mut of_host.other,
         };
-        entries.push(Entry { rank, doors, headers: Arc::clone(&headers), rule: Arc::clone(&entry.rule) });
+        entries.push(Entry {
+            rank,
+            specificity,
+            doors,
+            headers: Arc::clone(&headers),
+            rule: Arc::clone(&entry.rule),
+        });
     }
 }
 

@@ -42,6 +42,7 @@ fn add(table: &mut TableBuilder, name: &str, (host, door): (&str, Door), conditi
     table.add(NewEntry {
         rule,
         headers,
+        syntax: MatchSyntax::Headers,
         attachments: [Attachment { host, door }].into(),
         listing: Some(Listing { owned_by: name.to_owned(), created_at_s: 1 }),
     });

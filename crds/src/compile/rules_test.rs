@@ -1,0 +1,73 @@
+//! Rules as operators write them, and what a request gets from them.
+
+use http::HeaderMap;
+
+use crate::{Problem, Rule, Snapshot, compile, parse};
+
+const BASE: &str = "
+kind: GatewayClass
+metadata: {name: c}
+spec: {controllerName: tollgate.dev/gateway}
+---
+kind: Gateway
+metadata: {name: g}
+spec: {gatewayClassName: c, listeners: [{name: http, protocol: HTTP, port: 1975}]}
+---
+kind: AIServiceBackend
+metadata: {name: b}
+spec: {schema: {name: OpenAI}, backendRef: {group: tollgate.dev, kind: Host, name: '127.0.0.1:9000'}}
+";
+
+/// Compiles one route for each list of rules.
+fn compiled(routes: &[&str]) -> (Snapshot, Vec<Problem>) {
+    let routes = routes.iter().enumerate().map(|(index, rules)| {
+        format!("---\nkind: AIGatewayRoute\nmetadata: {{name: r{index}}}\nspec: {{parentRefs: [{{name: g}}], rules: [{rules}]}}\n")
+    });
+    let (loaded, problems) =
+        parse("in.yaml", &routes.fold(BASE.to_owned(), |all, one| all + &one), &|_| None);
+    assert_eq!(problems, []);
+    compile(&loaded)
+}
+
+fn rule_for<'a>(snapshot: &'a Snapshot, model: &str) -> &'a Rule {
+    let headers = HeaderMap::from_iter([("x-team".parse().unwrap(), "a".parse().unwrap())]);
+    snapshot.routes.find(0, "localhost", model, &headers).unwrap()
+}
+
+fn models(pattern: &str) -> String {
+    format!("models: ['{pattern}']")
+}
+
+fn regex(pattern: &str) -> String {
+    format!("matches: [{{headers: [{{name: x-ai-eg-model, type: RegularExpression, value: '{pattern}'}}]}}]")
+}
+
+#[test]
+fn the_most_specific_model_wins_and_header_matches_keep_their_order() {
+    let exact = || "matches: [{headers: [{name: x-ai-eg-model, value: house-4.1}]}]".to_owned();
+    let team = || "matches: [{headers: [{name: x-team, value: a}]}]".to_owned();
+    #[rustfmt::skip]
+    let rows = [
+        // first               second                  winner
+        (models("*"),          models("house-*"),      1),
+        (models("*"),          models("house-4.1"),    1),
+        (models("house-*"),    models("house-4.*"),    1),
+        (models("house-4.*"),  models("house-*"),      0),
+        (models("house-4.1*"), models("house-4.1"),    1),
+        (models("*house-*"),   models("house-*"),      1), // fewer wildcards
+        (models("hou*"),       models("*4.1"),         0), // a tie
+        (models("*"),          models("other-*"),      0), // specific, but no match
+        (models("*"),          exact(),                1),
+        (models("*"),          regex("(house|x)-.+"),  1),
+        (regex(".+"),          models("house-*"),      1),
+        (regex(".*"),          exact(),                0), // Gateway API's order
+        (regex(".*"),          regex("house-.*"),      0),
+        (team(),               models("house-4.1"),    0), // not a match on the model
+    ];
+    for (first, second, winner) in rows {
+        let [first, second] = [first, second].map(|matches| format!("{{{matches}}}"));
+        for (snapshot, _) in [compiled(&[&format!("{first}, {second}")]), compiled(&[&first, &second])] {
+            assert_eq!(rule_for(&snapshot, "house-4.1").index, winner, "{first} before {second}");
+        }
+    }
+}

@@ -1,0 +1,79 @@
+//! Precedence among matches on the model alone.
+//!
+//! Gateway API orders header matches by position. A rule written with `models` is ordered by specificity instead: against
+//! other such rules, and against header matches on the model.
+
+use std::cmp::Reverse;
+
+use super::{HeaderMatch, MODEL_HEADER, ValueMatch};
+
+/// How a rule's matches were written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum MatchSyntax {
+    /// `models: [...]`.
+    Models,
+    /// `matches: [{headers: [...]}]`.
+    Headers,
+}
+
+/// How specific a match on the model is.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Specificity {
+    syntax: MatchSyntax,
+    shape: Shape,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Shape {
+    Exact,
+    /// The numbers of literal characters and of wildcards.
+    Wildcard(usize, Reverse<usize>),
+    /// Any other regular expression. All that is known is that it is narrower than `*`.
+    Regex,
+}
+
+impl Specificity {
+    /// None unless the model is the only condition.
+    pub(super) fn of(headers: &[HeaderMatch], syntax: MatchSyntax) -> Option<Self> {
+        let [HeaderMatch { name, value }] = headers else { return None };
+        let shape = match value {
+            ValueMatch::Exact(_) => Shape::Exact,
+            ValueMatch::Pattern(pattern) => wildcard_shape(pattern.as_str()).unwrap_or(Shape::Regex),
+        };
+        (name == MODEL_HEADER).then_some(Self { syntax, shape })
+    }
+
+    /// Whether nothing can override it.
+    pub(super) fn is_exact(self) -> bool {
+        self.shape == Shape::Exact
+    }
+
+    /// Whether this match wins over one that is written before it.
+    pub(super) fn overrides(self, earlier: Self) -> bool {
+        let is_narrower = match (self.shape, earlier.shape) {
+            (Shape::Wildcard(literals, stars), Shape::Wildcard(other_literals, other_stars)) => {
+                (literals, stars) > (other_literals, other_stars)
+            }
+            (Shape::Exact, Shape::Wildcard(..) | Shape::Regex) | (Shape::Regex, Shape::Wildcard(0, _)) => {
+                true
+            }
+            _ => false,
+        };
+        is_narrower && [self.syntax, earlier.syntax].contains(&MatchSyntax::Models)
+    }
+}
+
+/// None if the anchored pattern has anything but literal characters, `.*` and `.+`.
+fn wildcard_shape(anchored: &str) -> Option<Shape> {
+    let mut characters = anchored.strip_prefix("^(?:")?.strip_suffix(")$")?.chars();
+    let (mut literals, mut stars) = (0, 0);
+    while let Some(character) = characters.next() {
+        match character {
+            '.' if matches!(characters.next(), Some('*' | '+')) => stars += 1,
+            '\\' if !characters.next()?.is_alphanumeric() => literals += 1,
+            _ if r"\.*+?()[]{}|^$".contains(character) => return None,
+            _ => literals += 1,
+        }
+    }
+    Some(Shape::Wildcard(literals, Reverse(stars)))
+}
