@@ -112,3 +112,12 @@ fn the_same_id_is_entered_once() {
     assert_eq!(booked[0]["changes"][0]["for"], "everybody");
     assert_eq!((&booked[0]["changes"][0]["amount"], &booked[0]["by"]), (&json!(30), &json!(SOMEBODY)));
 }
+
+/// This would run for hours if each reset visited all four billion slots.
+#[test]
+fn a_reset_visits_only_the_buckets_that_exist() {
+    let ledger = ledger();
+    for _ in 0..10_000 {
+        assert_eq!(wished(&ledger, json!({"budget": "each"})).unwrap().len(), 2);
+    }
+}

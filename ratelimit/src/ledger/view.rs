@@ -98,6 +98,7 @@ impl Ledger {
     /// Open buckets as they are `at` a later moment: those of some places, and the place to go on at, if there is one.
     pub fn buckets_at(&self, at: Timestamp, places: Range<u32>) -> (Vec<BucketView>, Option<u32>) {
         let next = Some(places.end).filter(|next| self.buckets.has_place(*next));
+        let places = places.take_while(|slot| self.buckets.has_place(*slot));
         let there = places.filter(|slot| self.buckets.get(*slot).is_some());
         (there.map(|slot| self.view_at(slot, at)).collect(), next)
     }
