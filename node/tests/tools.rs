@@ -311,10 +311,11 @@ async fn users_prove_themselves_and_their_tokens_stay_here() {
 const PROGRAM: &str = r#"while read -r line; do
   id=$(printf '%s' "$line" | sed -n 's/.*"id":\([0-9]*\).*/\1/p')
   case "$line" in
+    [!{]* | *[!}]) exit 2 ;;
     *'"initialize"'*) result='{"protocolVersion":"2025-11-25","capabilities":{"tools":{}},"serverInfo":{"name":"sh","version":"1"}}' ;;
     *'"tools/list"'*) result='{"tools":[{"name":"who","inputSchema":{"type":"object"}}]}' ;;
     *'"die"'*) exit 1 ;;
-    *'"tools/call"'*) result='{"content":[{"type":"text","text":"'$WHO'"}]}' ;;
+    *'"tools/call"'*) result='{"content":[{"type":"text","text":"'$WHO$NAME_OF_WHO'"}]}' ;;
     *) continue ;;
   esac
   printf '{"jsonrpc":"2.0","id":%s,"result":%s}\n' "$id" "$result"
@@ -337,7 +338,13 @@ async fn programs_are_run_and_started_again() {
         (agent.tools(&gateway).await == ["my-shell__who"]).then_some(agent)
     })
     .await;
-    assert_eq!(agent.call(&gateway, "my-shell__who", json!({})).await, ("me".to_owned(), false));
+    let who = agent.call(&gateway, "my-shell__who", json!({})).await;
+    assert_eq!(who, ("me".to_owned(), false), "it gets the variables of its entry, and not the node's");
+    let indented = r#"{"jsonrpc":"2.0","params":{"name":"my-shell__who","arguments":{"a":|1|}},"id":1,|"method":"tools/call"}"#;
+    let raw = |body: String| Ask { body: body.into(), ..call("", &json!({})) };
+    let answer = told(&agent.send(&gateway, raw(indented.replace('|', "\r\n"))).await);
+    assert_eq!(answer["result"]["content"][0]["text"], "me", "a message with line breaks stays one message");
+    agent.send(&gateway, raw(indented.replace('|', "").replace(r#""id":1,"#, ""))).await.expect(400);
     let died = told(&agent.send(&gateway, call("my-shell__who", &json!({"die": 1}))).await);
     assert!(died.to_string().contains("ended before it answered"), "{died}");
     until("a new process", async || {

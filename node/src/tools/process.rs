@@ -23,6 +23,11 @@ const NOTICES: usize = 256;
 /// Messages that wait for the program to read them.
 const WAITING: usize = 64;
 
+/// The node's environment holds the admin token and provider keys. A server inherits only what the official SDK passes on
+/// (`DEFAULT_INHERITED_ENV_VARS` in the Python package `mcp`), the locale, the time zone and the temporary folder.
+const INHERITED_VARIABLES: [&str; 10] =
+    ["HOME", "LOGNAME", "PATH", "SHELL", "TERM", "USER", "LANG", "LC_ALL", "TZ", "TMPDIR"];
+
 /// A program that runs.
 pub(super) struct Process {
     to: mpsc::Sender<Vec<u8>>,
@@ -45,7 +50,8 @@ impl Process {
     /// Starts it, and greets it. It runs for as long as the child is kept.
     pub(super) async fn start(program: &Program) -> Result<(Arc<Self>, Child), String> {
         let mut command = Command::new(&program.command);
-        command.args(&program.args).envs(&program.env);
+        let inherited = INHERITED_VARIABLES.iter().filter_map(|name| Some((name, std::env::var_os(name)?)));
+        command.args(&program.args).env_clear().envs(inherited).envs(&program.env);
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
         if let Some(folder) = &program.cwd {
             command.current_dir(folder);
@@ -58,6 +64,8 @@ impl Process {
         let (to, mut from) = mpsc::channel::<Vec<u8>>(WAITING);
         tokio::spawn(async move {
             while let Some(mut line) = from.recv().await {
+                // A line break would start a second message, which nobody authorized. In valid JSON it is only whitespace.
+                line.retain(|byte| !matches!(byte, b'\n' | b'\r'));
                 line.push(b'\n');
                 if stdin.write_all(&line).await.is_err() || stdin.flush().await.is_err() {
                     return;

@@ -185,6 +185,10 @@ impl Visit<'_> {
             self.check_headers(message)?;
         }
         match message.kind() {
+            // A JSON-RPC server would run it, but notifications are neither authorized nor billed.
+            Kind::Notification { .. } if !method.starts_with("notifications/") => {
+                Err(Fault::invalid("a request needs an `id`; only `notifications/` methods have none").into())
+            }
             Kind::Answer if Questions::are_meant(message) => {
                 let is_taken = self.gateway.mcp.questions.deliver(message, &self.gateway.member).await;
                 Ok(bare(if is_taken { StatusCode::ACCEPTED } else { StatusCode::NOT_FOUND }))
