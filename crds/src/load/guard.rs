@@ -1,28 +1,26 @@
-//! What is left of a document that can't be served, but whose absence would let anybody in: a SecurityPolicy guards its
-//! targets, and where a Consumer was written callers need a key.
+//! What is left of a rejected document whose absence would be unsafe: a policy still protects its targets, a Budget refuses the
+//! requests that it covers, and a Consumer makes callers need a key.
 //!
 //! Such a document is known by what can still be read of it. It may have a wrong version, no name, or be no YAML at all
 //! because half of it was written.
 
 use serde_json::{Value, json};
 
+use super::intended;
 use super::lines::Lines;
 use super::object::{DEFAULT_NAMESPACE, Origin};
 use super::{Loaded, ResourceName};
 use crate::resources::{Metadata, OWN_GROUP, RejectedPolicy, Resource};
 
-const POLICY: &str = "SecurityPolicy";
+const BUDGET: &str = "Budget";
 const CONSUMER: &str = "Consumer";
 
 /// Of an object whose kind is not served in this version, or that lacks a name.
 pub(super) fn of_object(origin: &Origin<'_>, json: &Value, lines: Lines) -> Option<Loaded> {
-    let group = json["apiVersion"].as_str().and_then(|version| version.split('/').next());
-    let (kind, resource) = if json["kind"] == POLICY && group == Some("gateway.envoyproxy.io") {
-        (POLICY, Resource::RejectedPolicy(Box::new(RejectedPolicy::read(POLICY, json)?)))
-    } else if is_consumer(group, json) {
-        (CONSUMER, Resource::Rejected)
-    } else {
-        return None;
+    let kind = intended::kind(json).map(|intended| intended.kind).or(is_consumer(json).then_some(CONSUMER))?;
+    let resource = match kind {
+        CONSUMER | BUDGET => Resource::Rejected,
+        _ => Resource::RejectedPolicy(Box::new(RejectedPolicy::read(kind, json)?)),
     };
     let metadata = json.get("metadata").cloned().unwrap_or_default();
     let metadata: Metadata = serde_json::from_value(metadata)
@@ -47,32 +45,34 @@ pub(super) fn of_object(origin: &Origin<'_>, json: &Value, lines: Lines) -> Opti
 
 /// Of a text that is no YAML.
 pub(super) fn of_text(origin: &Origin<'_>, text: &str) -> Option<Loaded> {
-    let json = json!({"apiVersion": format!("{OWN_GROUP}/v1alpha1"), "kind": CONSUMER});
-    names_consumer(text).then(|| of_object(origin, &json, Lines::default()))?
+    let kind = [CONSUMER, BUDGET].into_iter().find(|kind| names_kind(text, kind))?;
+    of_object(origin, &json!({"apiVersion": format!("{OWN_GROUP}/v1alpha1"), "kind": kind}), Lines::default())
 }
 
 /// Whatever its group, or with a kind of ours that is cut short or misspelt.
-fn is_consumer(group: Option<&str>, json: &Value) -> bool {
+fn is_consumer(json: &Value) -> bool {
+    let group = json["apiVersion"].as_str().and_then(|version| version.split('/').next());
     let kind = json["kind"].as_str().unwrap_or_default();
     let is_cut = || CONSUMER.starts_with(kind);
     let is_misspelt = || !json["spec"]["apiKeys"].is_null() || !json["spec"]["jwt"].is_null();
     kind.eq_ignore_ascii_case(CONSUMER) || (group == Some(OWN_GROUP) && (is_cut() || is_misspelt()))
 }
 
-/// Whether `kind: Consumer` stands there, as YAML or JSON have it.
-fn names_consumer(text: &str) -> bool {
+/// Whether the text has `kind:` with this value, as YAML or JSON.
+fn names_kind(text: &str, kind: &str) -> bool {
     let quotes = |c: char| c == ' ' || c == '"' || c == '\'';
     text.split("kind").skip(1).any(|rest| {
         let value = rest.trim_start_matches(quotes).strip_prefix(':').unwrap_or_default();
         let value = value.trim_start_matches(quotes);
         let end = value.find(|c: char| !c.is_ascii_alphanumeric()).unwrap_or(value.len());
-        value[..end].eq_ignore_ascii_case(CONSUMER)
+        value[..end].eq_ignore_ascii_case(kind)
     })
 }
 
 #[cfg(test)]
 mod tests {
     use crate::load::parse;
+    use crate::problem::Severity;
 
     #[test]
     fn a_consumer_that_cannot_be_read_is_still_one() {
@@ -95,9 +95,63 @@ mod tests {
         ];
         for (text, want, why) in rows {
             let (loaded, problems) = parse("in.yaml", text, &|_| None);
-            let kinds: Vec<_> = loaded.iter().map(|one| (one.kind, one.is_rejected())).collect();
+            let kinds: Vec<_> = loaded
+                .iter()
+                .filter(|one| one.kind != "Budget")
+                .map(|one| (one.kind, one.is_rejected()))
+                .collect();
             assert_eq!(kinds, if want { vec![("Consumer", true)] } else { Vec::new() }, "{why}");
             assert!(!problems.is_empty(), "{why}: it is told");
+        }
+    }
+
+    #[test]
+    fn a_mistyped_kind_fails_closed_and_the_problem_names_the_field() {
+        #[rustfmt::skip]
+        let rows = [
+            // head                                                  spec                      left as                 field
+            ("kind: budget",                                         "{}",                     Some("Budget"),         "kind"),
+            ("kind: Budgte",                                         "{}",                     Some("Budget"),         "kind"),
+            ("kind: Quota",                                          "{limit: 1, window: {}}", Some("Budget"),         "kind"),
+            ("Kind: Budget",                                         "{limit: 1, window: {}}", Some("Budget"),         "kind"),
+            ("apiVersion: tollgate.dev/v1alpha1\nkind: Budgets",     "{}",                     Some("Budget"),         "kind"),
+            ("apiVersion: tollgate.dev/v1\nkind: Budget",            "{}",                     Some("Budget"),         "apiVersion"),
+            ("apiVersion: tolgate.dev/v1alpha1\nkind: Budget",       "{}",                     Some("Budget"),         "apiVersion"),
+            ("apiVersion: v1\nkind: Budget",                         "{}",                     Some("Budget"),         "apiVersion"),
+            ("kind: Budget",                                         "{limit: 1",              Some("Budget"),         ""),
+            ("kind: Comsumer",                                       "{apiKeys: [{key: sk-1}]}", Some("Consumer"),     "kind"),
+            ("kind: securitypolicy",                                 "{}",                     Some("SecurityPolicy"), "kind"),
+            ("kind: AiGatewayRoute",                                 "{}",                     None,                   "kind"),
+            ("kind: Teapot",                                         "{}",                     None,                   "kind"),
+        ];
+        for (head, spec, kind, field) in rows {
+            let (loaded, problems) =
+                parse("in.yaml", &format!("{head}\nmetadata: {{name: a}}\nspec: {spec}"), &|_| None);
+            assert_eq!(
+                loaded.first().map(|one| (one.kind, one.is_rejected())),
+                kind.zip(Some(true)),
+                "{head}"
+            );
+            let reported: Vec<_> = problems.iter().map(|one| (&*one.field, one.severity)).collect();
+            assert_eq!(reported, [(field, Severity::Rejected)], "{head}");
+            assert!(loaded.iter().all(|one| !one.written().shown().to_string().contains("sk-1")), "{head}");
+        }
+    }
+
+    #[test]
+    fn kinds_of_other_projects_are_only_ignored() {
+        for (version, kind) in [
+            ("billing.example.com/v1", "Budget"),
+            ("gateway.networking.k8s.io/v1", "TCPRoute"),
+            ("v1", "Node"),
+        ] {
+            let (loaded, problems) = parse(
+                "in.yaml",
+                &format!("apiVersion: {version}\nkind: {kind}\nmetadata: {{name: a}}"),
+                &|_| None,
+            );
+            assert!(loaded.is_empty(), "{kind}");
+            assert_eq!(problems[0].severity, Severity::NotHonoured, "{kind}");
         }
     }
 }

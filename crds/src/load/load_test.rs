@@ -17,7 +17,7 @@ fn faults_are_named_with_their_line() {
     let rows = [
         ("a: [",                    "in.yaml:2: document 1: expected YAML, got"),             // no YAML
         ("- a",                     "in.yaml:1: document 1: expected a mapping"),             // no object
-        ("kind: X",                 "in.yaml:1: document 1: apiVersion: expected a text"),    // no version
+        ("kind: X",                 "in.yaml:1: document 1: kind: expected one of "),         // the version is optional
         ("apiVersion: v1",          "in.yaml:1: document 1: kind: expected a text"),          // no kind
         ("apiVersion: 1\nkind: X",  "apiVersion: expected a text: apiVersion says what the object is, got 1"), // no text
         ("apiVersion: v1\nkind: ConfigMap", "ConfigMap in document 1: metadata.name: expected a value"), // no name

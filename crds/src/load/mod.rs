@@ -7,6 +7,7 @@
 //! A document that fails at any step is a problem; those before and after it load.
 
 mod guard;
+mod intended;
 mod lines;
 mod object;
 mod scalar;
@@ -21,7 +22,7 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use crate::problem::{Place, Problem, Severity};
-use crate::resources::{Metadata, Resource};
+use crate::resources::{Metadata, Resource, kinds};
 use crate::snapshot::{MatchSyntax, ResourceName};
 
 use lines::Lines;
@@ -159,8 +160,8 @@ impl Loaded {
 
     /// The group of its kind; empty for the core's.
     pub fn group(&self) -> &str {
-        let version = self.json["apiVersion"].as_str().unwrap_or_default();
-        version.rsplit_once('/').map_or("", |(group, _)| group)
+        // Not from `apiVersion`: a version in which that is mistyped replaces the same stored resource.
+        kinds().iter().find(|known| known.kind == self.kind).map_or("", |known| known.group)
     }
 
     /// A problem with a field of this resource. The value is hidden where it came from a variable or a Secret.

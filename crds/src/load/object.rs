@@ -5,12 +5,13 @@ use std::sync::{Arc, LazyLock};
 use serde_json::{Map, Value};
 
 use super::guard;
+use super::intended;
 use super::lines::Lines;
 use super::short;
 use super::{Item, Loaded, ResourceName, Written};
 use crate::problem::{Place, Problem, Severity};
 use crate::resources::{
-    Definition, Metadata, RejectedPolicy, Resource, definitions, ignored, metadata_schema,
+    Definition, Metadata, RejectedPolicy, Resource, definitions, ignored, kinds, metadata_schema,
 };
 use crate::schema::{Shape, brief, check};
 
@@ -145,6 +146,9 @@ fn identify<'a>(origin: &Origin<'a>, json: &Value, lines: &Lines) -> Result<Iden
             "a mapping with apiVersion, kind and metadata",
         )]);
     };
+    if let Some(problem) = mistyped(origin, json, lines) {
+        return Err(vec![problem]);
+    }
     let mut faults = Vec::new();
     let mut text = |name: &str| match fields.remove(name) {
         Some(Value::String(text)) if !text.is_empty() => text,
@@ -177,6 +181,30 @@ fn identify<'a>(origin: &Origin<'a>, json: &Value, lines: &Lines) -> Result<Iden
         status.filter(|_| known.definition.reads_status()).map(|status| ("status".to_owned(), status)),
     );
     Ok(Identified { origin, known, metadata, fields })
+}
+
+/// The problem with a `kind` or a group that is not served, unless it belongs to another project.
+fn mistyped(origin: &Origin<'_>, json: &Value, lines: &Lines) -> Option<Problem> {
+    let written = |field: &str| json.get(field).map(brief).unwrap_or_default();
+    let group = intended::group(json);
+    if kinds()
+        .iter()
+        .any(|known| json["kind"] == known.kind && group.is_none_or(|group| group == known.group))
+    {
+        return None;
+    }
+    let Some(intended) = intended::kind(json) else {
+        let names: Vec<_> = kinds().iter().map(|known| known.kind).collect();
+        let expected = format!("one of {}", names.join(", "));
+        let is_short_form = json.get("apiVersion").is_none() && json["kind"].is_string();
+return is_short_form.then(|| origin.problem(lines, "kind", written("kind"), &expected));
+    };
+    let origin = origin.named(intended.kind, json.get("metadata"));
+    Some(if json["kind"] == intended.kind {
+        origin.problem(lines, "apiVersion", written("apiVersion"), &intended.api_version())
+    } else {
+        origin.problem(lines, "kind", written("kind"), intended.kind)
+    })
 }
 
 /// Of most kinds the name is left; a policy leaves its targets protected.

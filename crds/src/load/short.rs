@@ -21,8 +21,7 @@ use crate::snapshot::MODEL_HEADER;
 pub(super) fn complete(object: &mut Value, lines: &Lines) {
     let Some(kind) = object["kind"].as_str().map(str::to_owned) else { return };
     if let (None, Some(known)) = (object.get("apiVersion"), kinds().iter().find(|known| known.kind == kind)) {
-        let slash = if known.group.is_empty() { "" } else { "/" };
-        object["apiVersion"] = Value::from(format!("{}{slash}{}", known.group, known.versions[0]));
+        object["apiVersion"] = known.api_version().into();
     }
     let Some(spec) = object.get_mut("spec").and_then(Value::as_object_mut) else { return };
     match &*kind {

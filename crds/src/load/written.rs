@@ -91,12 +91,11 @@ impl Written {
         if value["kind"] == "Secret" || self.item.is_some_and(|item| item.hidden) {
             redact_object(&mut value);
         }
-        if value["kind"] == "Consumer" {
-            let keys = value.pointer_mut("/spec/apiKeys").and_then(Value::as_array_mut).into_iter().flatten();
-            for (name, field) in keys.filter_map(Value::as_object_mut).flatten() {
-                if !is_open_of_key(name, field) {
-                    redact(field);
-                }
+        // Whatever the kind says: it may be mistyped.
+        let keys = value.pointer_mut("/spec/apiKeys").and_then(Value::as_array_mut).into_iter().flatten();
+        for (name, field) in keys.filter_map(Value::as_object_mut).flatten() {
+            if !is_open_of_key(name, field) {
+                redact(field);
             }
         }
         value

@@ -15,6 +15,14 @@ pub struct Kind {
     pub versions: &'static [&'static str],
 }
 
+impl Kind {
+    /// The `apiVersion` in which it is stored.
+    pub(crate) fn api_version(&self) -> String {
+        let slash = if self.group.is_empty() { "" } else { "/" };
+        format!("{}{slash}{}", self.group, self.versions[0])
+    }
+}
+
 /// Every Kind that is served.
 pub fn kinds() -> &'static [Kind] {
     static KINDS: LazyLock<Vec<Kind>> = LazyLock::new(|| {

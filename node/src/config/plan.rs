@@ -153,6 +153,10 @@ impl Wanted {
         if file.text.is_err() && !holdings.values().any(|held| is_from(held, file)) {
             loaded.push(without_keys(&file.name, UNREAD));
         }
+        // A Budget without a readable name refuses everybody. After a bad edit, the file's last good version serves instead.
+        if holdings.values().any(of_file) {
+            loaded.retain(|one| one.kind != "Budget" || !one.name.name.is_empty());
+        }
         let is_empty = file.text.as_ref().is_ok_and(|text| text.trim().is_empty());
         if is_empty && holdings.iter().any(|(key, held)| key.kind == CONSUMER && of_file(held)) {
             found.push(unreadable(file, "nothing"));

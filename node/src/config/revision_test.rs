@@ -329,3 +329,30 @@ fn a_budget_that_was_counted_otherwise_stays_what_it_was() {
     let revision = super::revise(&holdings, Known { counted: &known, offered: Known::NOTHING.offered });
     assert_eq!((units(&revision), revision.waits, revision.problems.len()), (vec![], true, 1));
 }
+
+#[test]
+fn a_budget_outlives_a_typo_in_its_kind_or_syntax() {
+    let good =
+        "kind: Budget\nmetadata: {name: daily}\nspec: {unit: requests, limit: 7, window: {every: day}}\n";
+    let typos = [
+        good.replace("Budget", "budget"),
+        good.replace("kind: Budget", "apiVersion: tollgate.dev/v1alpha1\nkind: Budgte"),
+        good.replace("kind:", "apiVersion: tolgate.dev/v1alpha1\nkind:"),
+        good.replace("}}", "}"),
+    ];
+    for typo in typos {
+        let mut holdings = Holdings::new();
+        // The limits in force, and how many Budgets are stored. One that is stored without a limit refuses requests.
+        for (text, limits) in [(&*typo, vec![]), (good, vec![7]), (&*typo, vec![7])] {
+            take(&mut holdings, &[base(), ("budget.yaml", Ok(text.to_owned()))]);
+            let snapshot = revise(&holdings).snapshot;
+            let in_force: Vec<_> =
+                snapshot.quota.budgets.all().iter().map(|kept| kept.budget.limit).collect();
+            assert_eq!(
+                (in_force, holdings.keys().filter(|key| key.kind == "Budget").count()),
+                (limits, 1),
+                "{text}"
+            );
+        }
+    }
+}

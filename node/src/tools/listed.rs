@@ -70,7 +70,12 @@ pub(super) fn folder() -> PathBuf {
 pub(crate) fn manifests(text: &str) -> Option<Result<String, String>> {
     let is_it = text.trim_start().starts_with('{')
         && (text.contains("\"mcpServers\"") || text.contains("\"servers\""));
-    let listed: Value = serde_json::from_str(text).ok().filter(|_| is_it)?;
+    let listed: Value = match is_it.then(|| serde_json::from_str(text))? {
+        Ok(listed) => listed,
+        // A manifest in YAML's flow style.
+        Err(_) if text.contains("kind:") || text.contains("\"kind\"") => return None,
+        Err(error) => return Some(Err(format!("invalid JSON: {error}"))),
+    };
     if listed.get("apiVersion").is_some() || listed.get("kind").is_some() {
         return None;
     }
@@ -247,6 +252,7 @@ mod tests {
             (r#"{"mcpServers": {"a": {}}}"#,                                    Some("mcpServers.a: expected a `url` or a `command`")),
             (r#"{"mcpServers": {"a": {"url": "ftp://a"}}}"#,                    Some("an http or https address")),
             (r#"{"mcpServers": {"a": {"url": "http://a/sse", "type": "sse"}}}"#, Some("Streamable HTTP")),
+            (r#"{"mcpServers": {"a": {"url": "http://a"},}}"#,                  Some("trailing comma at line 1")),
             (r#"{"mcpServers": [1]}"#,                                          Some("expected `mcpServers`")),
         ];
         for (text, want) in rows {

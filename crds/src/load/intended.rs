@@ -1,0 +1,43 @@
+//! The kind that a document was meant to have, when its `kind` or `apiVersion` is mistyped.
+//!
+//! Kinds of other projects are ignored, but ignoring a mistyped one of ours would remove a limit or an access check.
+
+use serde_json::Value;
+use strsim::osa_distance;
+
+use crate::resources::{Kind, OWN_GROUP, kinds};
+
+/// Real kinds of one group are as close as two edits: `HTTPRoute` and `TCPRoute`.
+const MAX_KIND_EDITS: usize = 1;
+const MAX_GROUP_EDITS: usize = 2;
+
+/// None if it is not recognizably a kind that is served.
+pub(super) fn kind(object: &Value) -> Option<&'static Kind> {
+    let written = object["kind"].as_str().unwrap_or_default();
+    let group = group(object);
+    let in_group = |known: &&Kind| {
+        group.is_none_or(|group| {
+            // The `apiVersion` may have been copied from the document above.
+            let is_copied = || known.group == OWN_GROUP && kinds().iter().any(|other| other.group == group);
+            is_near(group, known.group, MAX_GROUP_EDITS) || is_copied()
+        })
+    };
+    let mut possible = kinds().iter().filter(in_group);
+    let by_name = possible.clone().find(|known| is_near(written, known.kind, MAX_KIND_EDITS));
+    by_name.or_else(|| possible.find(|known| Some(known.kind) == by_fields(&object["spec"])))
+}
+
+/// The group in `apiVersion`: empty for the core group, none without an `apiVersion`.
+pub(super) fn group(object: &Value) -> Option<&str> {
+    object["apiVersion"].as_str().map(|version| version.rsplit_once('/').map_or("", |(group, _)| group))
+}
+
+fn by_fields(spec: &Value) -> Option<&'static str> {
+    let has = |field: &str| spec.get(field).is_some();
+    if has("limit") && has("window") { Some("Budget") } else { has("apiKeys").then_some("Consumer") }
+}
+
+fn is_near(written: &str, known: &str, max_edits: usize) -> bool {
+    written.len().abs_diff(known.len()) <= max_edits
+        && osa_distance(&written.to_lowercase(), &known.to_lowercase()) <= max_edits
+}
