@@ -39,8 +39,8 @@ pub use snapshot::{
     Endpoint, Entrance, Google, GoogleAccount, GoogleFederation, HeaderChanges, HeaderEdits, Holder, Holding,
     HostPattern, HttpAsked, HttpChanges, HttpFound, HttpRule, HttpTable, Issuer, IssuerTable, Jwks,
     JwtAccess, KeptBudget, KeyRefused, KeySource, Listener, Locality, Login, MODEL_HEADER, McpAsked,
-    McpCaller, McpKey, McpKeyPlace, McpPlace, McpRoute, McpServer, NameFilter, OidcClient, PathChange,
-    Permissions, Picker, Picking, Price, PriceTable, Protocol, Proxy, Quota, Redirect, Referred,
+    McpCaller, McpKey, McpKeyPlace, McpPlace, McpRoute, McpServer, ModelOverride, NameFilter, OidcClient,
+    PathChange, Permissions, Picker, Picking, Price, PriceTable, Protocol, Proxy, Quota, Redirect, Referred,
     RequestFacts, ResourceName, Roots, RouteTable, Rule, Sensitive, ServiceAccount, Snapshot, Tags,
     TokenExchange, Trying, UpstreamTls, Verdict, WhenSilent,
 };

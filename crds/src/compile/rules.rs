@@ -23,7 +23,7 @@ use crate::resources::{
 };
 use crate::schema::seconds;
 use crate::snapshot::{
-    Candidate, HeaderMatch, Listing, NewEntry, ResourceName, Rule, TableBuilder, ValueMatch,
+    Candidate, HeaderMatch, Listing, ModelOverride, NewEntry, ResourceName, Rule, TableBuilder, ValueMatch,
 };
 
 /// Bound on a whole exchange where the route says nothing; Envoy AI Gateway's.
@@ -67,7 +67,7 @@ pub(super) fn compile(
         let (request_timeout, attempt_timeout) =
             read_timeouts(route.loaded, &path, timeouts.as_ref(), problems);
         let conditions = read_matches(route, (&path, matches), problems);
-        let candidates = candidates(context, route, (&path, backend_refs), problems);
+        let candidates = candidates(context, route, (&path, backend_refs), &conditions, problems);
         let listing = (!exclude_from_models_endpoint).then(|| Listing {
             owned_by: models_owned_by.clone().unwrap_or_else(|| OWNER.to_owned()),
             created_at_s: models_created_at.as_deref().and_then(seconds).unwrap_or(route.created_at_s),
@@ -194,6 +194,7 @@ fn candidates(
     context: &Context<'_, '_>,
     route: &AttachedRoute<'_>,
     (path, references): (&str, &[BackendRef]),
+    conditions: &[Vec<HeaderMatch>],
     problems: &mut Vec<Problem>,
 ) -> Vec<Candidate> {
     let mut candidates = Vec::new();
@@ -202,6 +203,7 @@ fn candidates(
             context,
             route,
             (&format!("{path}.backendRefs[{at}]"), reference),
+            conditions,
             problems,
         ));
     }
@@ -214,6 +216,7 @@ fn candidate(
     context: &Context<'_, '_>,
     route: &AttachedRoute<'_>,
     (path, reference): (&str, &BackendRef),
+    conditions: &[Vec<HeaderMatch>],
     problems: &mut Vec<Problem>,
 ) -> Option<Candidate> {
     let BackendRef {
@@ -258,7 +261,10 @@ fn candidate(
     }
     Some(Candidate {
         backend: Arc::clone(&usable.backend),
-        model_override: model_name_override.clone().filter(|model| !model.is_empty()),
+        model_override: model_name_override
+            .as_ref()
+            .filter(|model| !model.is_empty())
+            .map(|model| ModelOverride::new(model, conditions)),
         weight: *weight,
         priority: priority.unwrap_or(if usable.fallback { FALLBACK_PRIORITY } else { 0 }),
         headers,

@@ -71,3 +71,27 @@ fn the_most_specific_model_wins_and_header_matches_keep_their_order() {
         }
     }
 }
+
+#[test]
+fn a_star_in_the_backends_model_is_what_the_wildcard_matched() {
+    let several = || "models: ['*', 'a/*', a/exact]".to_owned();
+    #[rustfmt::skip]
+    let rows = [
+        // rule                  model             requested          sent
+        (models("openai/*"),     "*",              "openai/gpt-4.1",  "gpt-4.1"),
+        (models("v1.*"),         "*",              "v1.x/y",          "x/y"),
+        (models("aws/*"),        "us.*-v1:0",      "aws/nova",        "us.nova-v1:0"),
+        (models("*/*"),          "*:*",            "a/b/c",           "a:b/c"),
+        (models("a/*"),          "*",              "a/$1*",           "$1*"),     // the client's text stays text
+        (models("a/*"),          "fixed",          "a/b",             "fixed"),
+        (several(),              "*",              "a/b",             "b"),       // the most specific pattern
+        (several(),              "x-*",            "a/exact",         "x-a/exact"),
+        (regex("(a|b)/.+"),      "*",              "b/c",             "c"),
+        (regex("a/.*|b/.*"),     "*",              "b/c",             "c"),
+    ];
+    for (matches, model, requested, sent) in rows {
+        let (snapshot, _) =
+            compiled(&[&format!("{{{matches}, backendRefs: [{{name: b, model: '{model}'}}]}}")]);
+        assert_eq!(rule_for(&snapshot, requested).candidates[0].model(requested), sent, "{matches}");
+    }
+}

@@ -26,7 +26,7 @@ pub struct AiGatewayRouteSpec {
     #[serde(default)]
     #[schemars(length(max = 16))]
     pub(crate) hostnames: Vec<Hostname>,
-    /// The rules; the most specific match wins, not the first.
+    /// The rules. The most specific name in `models` wins; among `matches`, the one with the most headers, then the first.
     #[schemars(length(max = 15), extend("x-kubernetes-validations" = [{
         "rule": "self.all(a, !has(a.name) || self.exists_one(b, has(b.name) && b.name == a.name))",
         "message": "names of rules must differ",
@@ -133,7 +133,7 @@ pub(crate) struct BackendRef {
     pub(crate) group: Option<Group>,
     /// Kind of an InferencePool; absent for an AIServiceBackend.
     pub(crate) kind: Option<KindName>,
-    /// The model to ask this backend for.
+    /// The model to ask this backend for. A `*` stands for the text that the rule's wildcard matched.
     pub(crate) model_name_override: Option<String>,
     /// Changes to the request's headers for this backend.
     pub(crate) header_mutation: Option<HeaderMutation>,

@@ -13,12 +13,14 @@ mod http_table;
 mod locality;
 mod matching;
 mod mcp;
+mod model_override;
 mod quota;
 mod referred;
 mod specificity;
 mod table;
 pub(crate) mod tags;
 
+use std::borrow::Cow;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -47,6 +49,7 @@ pub use mcp::{
     Actor, McpAsked, McpCaller, McpKey, McpKeyPlace, McpPlace, McpRoute, McpServer, NameFilter, Permissions,
     TokenExchange, Verdict,
 };
+pub use model_override::ModelOverride;
 pub use quota::{
     Access, Allowed, ApiKeyAccess, Barred, BudgetTable, ClaimHeader, Consumer, ConsumerTable, Cors, Holder,
     Holding, Issuer, IssuerTable, Jwks, JwtAccess, KeptBudget, KeyRefused, KeySource, Price, PriceTable,
@@ -177,7 +180,7 @@ pub struct Candidate {
     /// Whom to call.
     pub backend: Arc<Backend>,
     /// The model to ask for instead of the client's.
-    pub model_override: Option<String>,
+    pub model_override: Option<ModelOverride>,
     /// Share among the candidates of one priority; never 0.
     pub weight: u32,
     /// Lower numbers are tried first.
@@ -195,6 +198,18 @@ pub struct HeaderEdits {
     pub set: Vec<(HeaderName, HeaderValue)>,
     /// Taken away.
     pub remove: Vec<HeaderName>,
+}
+
+impl Candidate {
+    /// The model that the backend is asked for when the client asks for `requested`.
+    pub fn model<'a>(&'a self, requested: &'a str) -> Cow<'a, str> {
+        self.model_override.as_ref().map_or(Cow::Borrowed(requested), |name| name.apply(requested))
+    }
+
+    /// The same if it does not depend on the request.
+    pub fn fixed_model(&self) -> Option<&str> {
+        self.model_override.as_ref()?.fixed()
+    }
 }
 
 impl fmt::Display for Protocol {

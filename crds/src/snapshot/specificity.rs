@@ -36,11 +36,16 @@ impl Specificity {
     /// None unless the model is the only condition.
     pub(super) fn of(headers: &[HeaderMatch], syntax: MatchSyntax) -> Option<Self> {
         let [HeaderMatch { name, value }] = headers else { return None };
-        let shape = match value {
-            ValueMatch::Exact(_) => Shape::Exact,
-            ValueMatch::Pattern(pattern) => wildcard_shape(pattern.as_str()).unwrap_or(Shape::Regex),
-        };
-        (name == MODEL_HEADER).then_some(Self { syntax, shape })
+        (name == MODEL_HEADER).then_some(Self { syntax, shape: shape(value) })
+    }
+
+    /// A sort key for the matches of one rule: larger is more specific.
+    pub(super) fn literals(value: &ValueMatch) -> usize {
+        match shape(value) {
+            Shape::Exact => usize::MAX,
+            Shape::Wildcard(literals, _) => literals,
+            Shape::Regex => 1,
+        }
     }
 
     /// Whether nothing can override it.
@@ -60,6 +65,13 @@ impl Specificity {
             _ => false,
         };
         is_narrower && [self.syntax, earlier.syntax].contains(&MatchSyntax::Models)
+    }
+}
+
+fn shape(value: &ValueMatch) -> Shape {
+    match value {
+        ValueMatch::Exact(_) => Shape::Exact,
+        ValueMatch::Pattern(pattern) => wildcard_shape(pattern.as_str()).unwrap_or(Shape::Regex),
     }
 }
 

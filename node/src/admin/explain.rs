@@ -167,7 +167,7 @@ fn only<T>(mut found: impl Iterator<Item = T>, what: &str) -> Result<T, String> 
 
 fn backend(cluster: &Cluster, snapshot: &Snapshot, facts: &RequestFacts<'_>) -> Value {
     let (quota, candidate) = (&snapshot.quota, facts.candidate);
-    let price = quota.prices.find(&candidate.backend, facts.upstream_model(), clock::stamp().day());
+    let price = quota.prices.find(&candidate.backend, &facts.upstream_model(), clock::stamp().day());
     let (mut budgets, mut verdicts) = (Vec::new(), Vec::new());
     quota.budgets.for_request(facts, &mut String::new(), |kept, key| {
         let counts_cost = kept.budget.unit == Unit::Cost;

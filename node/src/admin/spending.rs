@@ -111,9 +111,10 @@ fn configured(snapshot: &Snapshot, column: Column) -> Vec<String> {
         Column::Organization => consumers.filter_map(|one| one.organization.clone()).collect(),
         Column::Team => consumers.filter_map(|one| one.team.clone()).collect(),
         Column::Model => rules.flat_map(|rule| rule.models.clone()).collect(),
-        Column::ServedModel => {
-            rules.flat_map(|rule| &rule.candidates).filter_map(|one| one.model_override.clone()).collect()
-        }
+        Column::ServedModel => rules
+            .flat_map(|rule| &rule.candidates)
+            .filter_map(|one| one.fixed_model().map(str::to_owned))
+            .collect(),
         Column::Route => rules.map(|rule| rule.route.to_string()).collect(),
         Column::Backend => snapshot.backends.iter().map(|one| one.name.to_string()).collect(),
         Column::Tags => rules.map(|rule| rule.tags.of(&http::HeaderMap::new())).collect(),

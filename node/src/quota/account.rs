@@ -44,11 +44,11 @@ impl Account {
         booking: Booking<'_>,
     ) -> Self {
         let backend = &facts.candidate.backend;
-        let price = prices.find(backend, facts.upstream_model(), booking.hour / 24).cloned();
+        let price = prices.find(backend, &facts.upstream_model(), booking.hour / 24).cloned();
         let shares = if price.as_deref().is_some_and(is_free) { shares.without_cost() } else { shares };
         let consumer = facts.consumer.map_or(ANONYMOUS, |consumer| &consumer.full_name);
         let key = row_key(consumer, facts, booking);
-        let habits = habits.of(consumer, facts.upstream_model());
+        let habits = habits.of(consumer, &facts.upstream_model());
         Self { shares, price, key: Arc::new(key), habits }
     }
 
@@ -75,6 +75,7 @@ fn row_key(consumer: &str, facts: &RequestFacts<'_>, Booking { hour, region }: B
         return RowKey { consumer: consumer.to_owned(), model: facts.model.to_owned(), backend, hour };
     }
     let (route, tags) = (String::from(&facts.rule.route), facts.rule.tags.of(facts.headers));
+    let served_model = facts.upstream_model();
     let value = |column| match column {
         Column::Consumer => Some(consumer),
         Column::Key => key,
@@ -84,7 +85,7 @@ fn row_key(consumer: &str, facts: &RequestFacts<'_>, Booking { hour, region }: B
         Column::Team => facts.consumer?.team.as_deref(),
         Column::Model => Some(facts.model),
         Column::Backend => Some(&*backend),
-        Column::ServedModel => Some(facts.upstream_model()),
+        Column::ServedModel => Some(&*served_model),
         Column::Route => Some(&*route),
         Column::Region => region,
         Column::Tags => Some(&*tags),

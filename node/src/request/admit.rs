@@ -229,12 +229,12 @@ impl Admission {
     pub(crate) fn answered_by(&mut self, model: &str, prices: &PriceTable) {
         let Some(held) = &mut self.held else { return };
         let candidate = &self.rule.candidates[self.candidate];
-        let asked = candidate.model_override.as_deref().unwrap_or(&held.account.key.model);
+        let asked = candidate.model(&held.account.key.model);
         let is_known = held.account.price.is_some() && candidate.backend.schema != Schema::AzureOpenAi;
         if asked == model || is_known {
             return;
         }
-        let price = prices.find_answered(&candidate.backend, (asked, model), held.account.key.hour / 24);
+        let price = prices.find_answered(&candidate.backend, (&asked, model), held.account.key.hour / 24);
         if price.map(|price| &price.version) != held.account.price.as_ref().map(|price| &price.version) {
             let price = price.cloned();
             held.account = Arc::new(Account { price, ..(*held.account).clone() });

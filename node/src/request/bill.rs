@@ -140,8 +140,7 @@ impl<'a> Bill<'a> {
     pub(crate) fn row(&self, counted: &Counted) -> Row {
         let Counted { usage, certainty, .. } = *counted;
         if self.price.is_none() && usage.total > 0 {
-            let model = self.candidate.model_override.as_deref().unwrap_or(self.model);
-            unpriced::booked(&self.candidate.backend.name, model);
+            unpriced::booked(&self.candidate.backend.name, &self.candidate.model(self.model));
         }
         let row = Row {
             requests: 1,

@@ -169,7 +169,18 @@ pub(crate) async fn first_byte(
         trail.attempt(&plan.rule, index, accepted);
         let (request_id, answered_as) = (trail.request_id(), OnceLock::new());
         let further_keys = AtomicU32::new(0);
-        let one = Attempt { gateway, plan, accepted, index, deadline, request_id, answered_as, further_keys };
+        let model = &plan.rule.candidates[index].model(&accepted.peek.model);
+        let one = Attempt {
+            gateway,
+            plan,
+            accepted,
+            index,
+            model,
+            deadline,
+            request_id,
+            answered_as,
+            further_keys,
+        };
         admission.sent();
         let answered = match one.carry_out(admission.manner()).await {
             Ok(reply) if reply.reading.mode() == Mode::Gather => one.gather(reply, admission).await,
@@ -247,6 +258,8 @@ struct Attempt<'a> {
     plan: &'a Plan,
     accepted: &'a Accepted,
     index: usize,
+    /// The model that the backend is asked for.
+    model: &'a str,
     deadline: Option<Instant>,
     request_id: &'a str,
     /// The id that the upstream gave to the first call that it answered.
@@ -262,7 +275,7 @@ impl Attempt<'_> {
         if endpoint.only_counts() {
             return self.count().await;
         }
-        let target = translate::target(self.accepted, self.candidate(), manner);
+        let target = translate::target(self.candidate(), self.model, manner);
         match exchange::parts(*endpoint, body, &target) {
             Ok(None) => self.ask(body, manner).await,
             Ok(Some(parts)) => self.in_parts(&parts).await,

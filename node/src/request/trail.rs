@@ -170,8 +170,8 @@ impl Trail {
     pub(crate) fn attempt(&mut self, rule: &Rule, candidate: usize, accepted: &Accepted) {
         self.candidate = candidate;
         self.attempts += 1;
-        let model = rule.candidates[candidate].model_override.as_ref();
-        self.request_model = model.filter(|model| **model != accepted.peek.model).cloned();
+        let model = rule.candidates[candidate].model(&accepted.peek.model);
+        self.request_model = (model != accepted.peek.model).then(|| model.into_owned());
     }
 
     /// A candidate does not serve; another one may.

@@ -67,7 +67,7 @@ pub(crate) struct Manner {
 }
 
 /// What `candidate` is, as far as it matters to what it is sent.
-pub(crate) fn target<'a>(accepted: &'a Accepted, candidate: &'a Candidate, manner: Manner) -> Target<'a> {
+pub(crate) fn target<'a>(candidate: &'a Candidate, model: &'a str, manner: Manner) -> Target<'a> {
     let backend = &candidate.backend;
     let google = backend.google.as_ref();
     Target {
@@ -75,7 +75,7 @@ pub(crate) fn target<'a>(accepted: &'a Accepted, candidate: &'a Candidate, manne
         version: backend.version.as_deref(),
         prefix: backend.prefix.as_deref(),
         project: google.map(|google| Project { name: &google.project, region: &google.region }),
-        model: candidate.model_override.as_deref().unwrap_or(&accepted.peek.model),
+        model,
         edits: &candidate.body,
         output_cap: manner.output_cap,
         has: manner.has,
@@ -92,7 +92,8 @@ pub(crate) fn prepare(
     manner: Manner,
 ) -> Result<Prepared, Refusal> {
     let backend = &candidate.backend;
-    let target = target(accepted, candidate, manner);
+    let model = candidate.model(&accepted.peek.model);
+    let target = target(candidate, &model, manner);
     let client = betas(&accepted.headers, &backend.betas);
     let kept_back =
         flags(&accepted.headers).filter(|flag| !backend.betas.iter().all(|filter| filter.passes(flag)));

@@ -1,6 +1,7 @@
 //! What a request can take of budgets at one candidate: by the cheap bound of its bytes first, and by a count of its tokens where
 //! that is too much.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -92,6 +93,7 @@ pub(super) struct Weight<'a> {
     plan: &'a Plan,
     accepted: &'a Accepted,
     candidate: usize,
+    model: Cow<'a, str>,
     pub(super) account: Arc<Account>,
     pub(super) bound: Bound,
     /// Input tokens that it can't have more of, before they were counted.
@@ -128,6 +130,7 @@ impl<'a> Weight<'a> {
             plan,
             accepted,
             candidate,
+            model: plan.rule.candidates[candidate].model(&accepted.peek.model),
             account,
             bound,
             most_input: 0,
@@ -154,9 +157,8 @@ impl<'a> Weight<'a> {
     }
 
     /// As the upstream calls it.
-    fn model(&self) -> &'a str {
-        let candidate = &self.plan.rule.candidates[self.candidate];
-        candidate.model_override.as_ref().unwrap_or(&self.accepted.peek.model)
+    fn model(&self) -> &str {
+        &self.model
     }
 
     /// Of an earlier answer it is known how long its conversation was, if this node saw it; of files nobody knows.
@@ -170,9 +172,9 @@ impl<'a> Weight<'a> {
         }
     }
 
-    fn target(&self) -> Target<'a> {
+    fn target(&self) -> Target<'_> {
         let candidate = &self.plan.rule.candidates[self.candidate];
-        translate::target(self.accepted, candidate, Manner::default())
+        translate::target(candidate, self.model(), Manner::default())
     }
 
     fn longest_answer(&self) -> u64 {
@@ -343,10 +345,8 @@ impl<'a> Weight<'a> {
         let budget = budget.resource.clone();
         match why {
             NoAmount::NoPrice => {
-                let model =
-                    self.bill().candidate.model_override.as_ref().unwrap_or(&self.accepted.peek.model);
                 let backend = self.bill().candidate.backend.name.to_string();
-                Unpaid::NoPrice { budget, model: model.clone(), backend }.into()
+                Unpaid::NoPrice { budget, model: self.model().to_owned(), backend }.into()
             }
             NoAmount::Fails(reason) => {
                 tracing::warn!(%budget, %reason, "a budget's expression failed");

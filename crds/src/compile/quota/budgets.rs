@@ -290,7 +290,7 @@ fn unpriced(context: &Context<'_, '_>, loaded: &Loaded, kept: &KeptBudget, probl
     for reached in reach::reached(context.routed, kept) {
         let backend = &reached.candidate.backend;
         for model in reach::models(reached, kept) {
-            if !context.prices.knows(backend, model) {
+            if !context.prices.knows(backend, &model) {
                 let what = format!(
                     "a price for every model that it covers: {model} at {} has none, and is refused",
                     backend.name

@@ -109,11 +109,13 @@ fn asked_for(
     let asked = context.routed.rules.iter().any(|rule| {
         let mut candidates =
             rule.candidates.iter().filter(|candidate| candidate.backend.name == site.backend);
-        candidates.any(|candidate| match &candidate.model_override {
+        candidates.any(|candidate| match candidate.fixed_model() {
             Some(asked) => asked == model,
             // Matches that name no model may bring any.
             None => {
-                rule.models.is_empty() || rule.any_model || rule.models.iter().any(|asked| asked == model)
+                rule.models.is_empty()
+                    || rule.any_model
+                    || rule.models.iter().any(|asked| candidate.model(asked) == model)
             }
         })
     });

@@ -1,5 +1,6 @@
 //! What a budget may come to cover, as far as manifests tell: for problems that would otherwise show at the first request.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -35,13 +36,12 @@ pub(super) fn reached<'r>(routed: Routed<'r>, budget: &KeptBudget) -> Vec<Reache
 
 /// The models that an upstream may be asked for, as far as they are known by name: the override, or else the models
 /// that the rule matches and the budget covers.
-pub(super) fn models<'r>(reached: Reached<'r>, budget: &KeptBudget) -> BTreeSet<&'r str> {
+pub(super) fn models<'r>(reached: Reached<'r>, budget: &KeptBudget) -> BTreeSet<Cow<'r, str>> {
     let covered = |model: &&str| may_be(&budget.budget.covers, &Dimension::Model, model);
     let asked = reached.rule.models.iter().map(String::as_str).filter(covered);
-    match &reached.candidate.model_override {
-        Some(model) if reached.rule.models.is_empty() => BTreeSet::from([model.as_str()]),
-        Some(model) => asked.map(|_| model.as_str()).collect(),
-        None => asked.collect(),
+    match reached.candidate.fixed_model() {
+        Some(model) if reached.rule.models.is_empty() => BTreeSet::from([model.into()]),
+        Some(_) | None => asked.map(|model| reached.candidate.model(model)).collect(),
     }
 }
 

@@ -62,7 +62,7 @@ impl Condition {
             }
             Self::Path { matched, inverted } => matched.fits(facts.path) != *inverted,
             Self::Source(network) => facts.source.is_some_and(|address| network.contains(address)),
-            Self::UpstreamModel(model) => model == facts.upstream_model(),
+            Self::UpstreamModel(model) => **model == *facts.upstream_model(),
         }
     }
 }

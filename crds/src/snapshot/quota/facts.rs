@@ -1,5 +1,6 @@
 //! What is known of a request once its rule and candidate are chosen: the side of a match that the gateway brings.
 
+use std::borrow::Cow;
 use std::fmt::Write as _;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -38,8 +39,8 @@ pub struct RequestFacts<'a> {
 
 impl<'a> RequestFacts<'a> {
     /// The model that the upstream is asked for.
-    pub fn upstream_model(&self) -> &'a str {
-        self.candidate.model_override.as_deref().unwrap_or(self.model)
+    pub fn upstream_model(&self) -> Cow<'a, str> {
+        self.candidate.model(self.model)
     }
 
     /// The value of a header that is text; the first where there are several.

@@ -23,19 +23,14 @@ impl Attempt<'_> {
             return error.param.is_none(); // No field is to blame.
         }
         if let Refusal::Upstream { status, body, .. } = refusal {
-            return exchange::cannot_count(*status, body, self.model());
+            return exchange::cannot_count(*status, body, self.model);
         }
         matches!(refusal, Refusal::BrokenAnswer { .. })
     }
 
-    /// As the upstream calls it.
-    fn model(&self) -> &str {
-        self.candidate().model_override.as_deref().unwrap_or(&self.accepted.peek.model)
-    }
-
     async fn estimate(&self) -> Result<Reply, Failed> {
         let (endpoint, body) = (self.accepted.endpoint, self.accepted.body.clone());
-        let model = self.model().to_owned();
+        let model = self.model.to_owned();
         // The longest of bodies take a second, which other requests must not wait for.
         let counting = tokio::task::spawn_blocking(move || exchange::estimate(endpoint, &body, &model));
         let counted = counting.await.map_err(|_| self.unreachable("its tokens can't be counted here"))?;

@@ -1,0 +1,76 @@
+//! The model name that a backend receives instead of the client's. Each `*` in it stands for the text that the corresponding
+//! wildcard of the rule matched, so `openai/*` to `*` strips a prefix.
+
+use std::borrow::Cow;
+use std::cmp::Reverse;
+use std::fmt;
+use std::sync::LazyLock;
+
+use regex::{Captures, Regex};
+
+use super::specificity::Specificity;
+use super::{HeaderMatch, MODEL_HEADER, ValueMatch};
+
+/// In a regular expression: an escape, a character class, or a wildcard (group 1).
+static WILDCARD: LazyLock<Regex> =
+    LazyLock::new(|| Regex::new(r"\\.|\[[^\]]*\]|(\.[*+])\??").expect("it is a valid pattern"));
+
+/// A compiled `modelNameOverride`.
+#[derive(Clone, Debug)]
+pub struct ModelOverride {
+    name: String,
+    /// The rule's matches on the model, the most specific first, with a named group for each wildcard. Empty for a fixed name.
+    matches: Vec<ValueMatch>,
+}
+
+impl ModelOverride {
+    /// `conditions` are the matches of its rule.
+    pub(crate) fn new(name: &str, conditions: &[Vec<HeaderMatch>]) -> Self {
+        let is_needed = |header: &&HeaderMatch| header.name == MODEL_HEADER && name.contains('*');
+        let mut matches: Vec<_> =
+            conditions.iter().flatten().filter(is_needed).map(|header| &header.value).collect();
+        matches.sort_by_key(|value| Reverse(Specificity::literals(value)));
+        Self { name: name.to_owned(), matches: matches.into_iter().map(with_groups).collect() }
+    }
+
+    /// The name, if it is the same for all requests.
+    pub fn fixed(&self) -> Option<&str> {
+        (!self.name.contains('*')).then_some(&self.name)
+    }
+
+    /// A `*` without a corresponding wildcard stands for the whole requested name.
+    pub(super) fn apply(&self, requested: &str) -> Cow<'_, str> {
+        if let Some(name) = self.fixed() {
+            return Cow::Borrowed(name);
+        }
+        let captures = match self.matches.iter().find(|value| value.fits(requested.as_bytes())) {
+            Some(ValueMatch::Pattern(pattern)) => pattern.captures(requested),
+            Some(ValueMatch::Exact(_)) | None => None,
+        };
+        let groups = captures
+            .iter()
+            .flat_map(|all| (0..all.len()).filter_map(|index| all.name(&format!("star{index}"))));
+        let mut matched = groups.map(|group| group.as_str());
+        let mut literals = self.name.split('*');
+        let first = literals.next().unwrap_or_default().to_owned();
+        Cow::Owned(literals.fold(first, |name, literal| name + matched.next().unwrap_or(requested) + literal))
+    }
+}
+
+/// The groups are lazy: `*/*` splits `vendor/org/model` at the first slash.
+fn with_groups(value: &ValueMatch) -> ValueMatch {
+    let ValueMatch::Pattern(pattern) = value else { return value.clone() };
+    let mut index = 0;
+    let grouped = WILDCARD.replace_all(pattern.as_str(), |found: &Captures<'_>| {
+        let Some(wildcard) = found.get(1) else { return found[0].to_owned() };
+        index += 1;
+        format!("(?<star{index}>{}?)", wildcard.as_str())
+    });
+    Regex::new(&grouped).map_or_else(|_| value.clone(), ValueMatch::Pattern)
+}
+
+impl fmt::Display for ModelOverride {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.name)
+    }
+}
