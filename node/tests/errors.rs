@@ -66,7 +66,7 @@ async fn an_upload_that_was_not_read_is_answered() {
     let Bed { gateway, simulator: _running } = bed(&["--max-body", &MAX_BODY.to_string()]).await;
     let body = vec![b' '; 8 << 20]; // More than the kernel's buffers hold.
     let length = format!("content-length: {}", body.len());
-    let coded = format!("{length}\r\ncontent-encoding: gzip");
+    let coded = format!("{length}\r\ncontent-encoding: zstd");
     let chunked = [format!("{:x}\r\n", body.len()).as_bytes(), &body, b"\r\n0\r\n\r\n"].concat();
     #[rustfmt::skip]
     let cases = [
@@ -122,8 +122,8 @@ async fn requests_that_make_no_sense() {
         (method(Method::PUT, Ask::messages("claude")),                  405, vec!["POST", "PUT"],         "only POST"),
         (chat(&large),                                                  413, vec!["4096"],                "the limit is said"),
         (message(&large),                                               413, vec!["4096"],                "the limit is said"),
-        (Ask::chat("gpt").header("content-encoding", "gzip"),           415, vec!["gzip"],                "could not be read here"),
-        (Ask::messages("claude").header("content-encoding", "gzip"),    415, vec!["gzip"],                "could not be read here"),
+        (Ask::chat("gpt").header("content-encoding", "zstd"),           415, vec!["zstd"],                "could not be read here"),
+        (Ask::messages("claude").header("content-encoding", "zstd"),    415, vec!["zstd"],                "could not be read here"),
         (Ask::post("/v1/embeddings", r#"{"model": "claude", "input": "x"}"#), 422, vec!["embeddings", "Anthropic"], "Anthropic has none"),
         (Ask::post("/v1/completions", r#"{"model": "claude", "prompt": "x"}"#), 422, vec!["completions", "Anthropic"], "not translated"),
         (Ask::chat("claude").with("logit_bias", serde_json::json!({"1": 2})), 422, vec!["logit_bias"],    "dropping it would change the answer"),

@@ -3,6 +3,7 @@
 //! The body is read once, up to the limit, and only what routing and admission need is picked from it.
 
 pub(crate) mod body_memory;
+mod encoding;
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -23,6 +24,7 @@ use super::trail::Trail;
 use crate::config::Active;
 use crate::gateway::{Gateway, Limits};
 use body_memory::{Held, NoRoom};
+use encoding::Encoding;
 
 /// What rules match the model by: set from the body, over whatever the client sent under this name.
 pub(crate) const MODEL_HEADER: HeaderName = HeaderName::from_static("x-ai-eg-model");
@@ -185,7 +187,7 @@ pub(crate) async fn read(
 ) -> Result<Accepted, Refusal> {
     let limits = &gateway.limits;
     let (mut head, body) = incoming.request.into_parts();
-    refuse_encoded(&head.headers)?;
+    let encoding = Encoding::take(&mut head.headers)?;
     let host = host(&head);
     let most = limits.body_bytes(door.and_then(|door| config.snapshot.listeners[door].body_bytes));
     let mut arriving = Arriving { body, held: limits.body_memory.hold() };
@@ -194,6 +196,14 @@ pub(crate) async fn read(
     };
     let collected = tokio::time::timeout(BODY_TIMEOUT, arriving.collect(most, may_enter)).await;
     let body = collected.map_err(|_| Refusal::BodyTimeout { timeout: BODY_TIMEOUT })??;
+    let (body, held) = match encoding {
+        Encoding::Identity => (body, arriving.held),
+        Encoding::Gzip => {
+            // A small body can expand to the limit: only authenticated callers may cause that work.
+            identify::may_enter(&gateway.key_sets, config, door, (&head.headers, &head.uri)).await?;
+            encoding::gunzip(body, most, limits.body_memory.hold()).await?
+        }
+    };
     trail.request_bytes = body.len();
 
     let peek = if let Some(named) = &called.named {
@@ -223,7 +233,7 @@ pub(crate) async fn read(
         door,
         body,
         peek,
-        _held: arriving.held,
+        _held: held,
     })
 }
 
@@ -326,15 +336,6 @@ fn set_model(headers: &mut HeaderMap, model: &str) -> Result<(), Refusal> {
         .map_err(|_| Refusal::UnknownModel { model: model.escape_default().to_string() })?;
     headers.insert(MODEL_HEADER, value);
     Ok(())
-}
-
-fn refuse_encoded(headers: &HeaderMap) -> Result<(), Refusal> {
-    match headers.get(header::CONTENT_ENCODING) {
-        Some(encoding) if encoding != "identity" => {
-            Err(Refusal::EncodedBody { encoding: String::from_utf8_lossy(encoding.as_bytes()).into_owned() })
-        }
-        Some(_) | None => Ok(()),
-    }
 }
 
 /// A body on its way in.

@@ -314,7 +314,9 @@ impl Refusal {
             }
             Self::WrongMethod { got, path, expected } => format!("{path} takes {expected}, got {got}"),
             Self::EncodedBody { encoding } => {
-                format!("the request body must be sent without content-encoding, got {encoding}")
+                format!(
+                    "the content-encoding {encoding} is not supported; send the body as gzip or uncompressed"
+                )
             }
             Self::TooLarge { limit } => format!("the request body is larger than the limit of {limit} bytes"),
             Self::BodyTimeout { timeout } => {
