@@ -2,6 +2,7 @@
 //! behind us.
 
 use std::borrow::Cow;
+use std::sync::LazyLock;
 
 use http::uri::PathAndQuery;
 use http::{HeaderMap, HeaderName, HeaderValue, Uri, header};
@@ -14,12 +15,22 @@ pub(crate) struct Places<'a> {
 }
 
 /// Where the SDKs of all dialects put a key when nobody tells them otherwise.
-pub(crate) const USUAL: [(HeaderName, &str); 4] = [
-    (header::AUTHORIZATION, "Bearer "),
-    (HeaderName::from_static("x-api-key"), ""),
-    (HeaderName::from_static("api-key"), ""),
-    (HeaderName::from_static("x-goog-api-key"), ""),
-];
+pub(crate) fn usual() -> &'static [KeySource] {
+    static SOURCES: LazyLock<[KeySource; 5]> = LazyLock::new(|| {
+        let header = |name, prefix: &'static str| KeySource::Header {
+            name: HeaderName::from_static(name),
+            prefix: prefix.into(),
+        };
+        [
+            header("authorization", "Bearer "),
+            header("x-api-key", ""),
+            header("api-key", ""),
+            header("x-goog-api-key", ""),
+            KeySource::Query("key".to_owned()),
+        ]
+    });
+    &*SOURCES
+}
 
 impl<'a> Places<'a> {
     /// What stands in one place; None where nothing does.

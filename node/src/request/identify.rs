@@ -22,7 +22,7 @@ use super::route;
 use super::trail::Trail;
 use crate::config::Active;
 use crate::identity::key_sets::{KeySets, Wanted};
-use crate::identity::presented::{Places, USUAL, take_out};
+use crate::identity::presented::{Places, take_out, usual};
 use crate::identity::token::{Token, Unfit};
 use crate::quota::ANONYMOUS;
 
@@ -171,7 +171,7 @@ async fn proven<R: Guarded>(
     }
     let Accepted { headers, uri, .. } = accepted;
     proof.sources.iter().for_each(|source| take_out(source, (&mut *headers, &mut *uri)));
-    take_out_others(&config.snapshot.quota.consumers, headers);
+    take_out_others(&config.snapshot.quota.consumers, headers, uri);
     let (consumer, api_key, allowed) = match proof.holder {
         Some(Holder { consumer, key, allowed, .. }) => (Consumer::Known(consumer), Some(key), allowed),
         None => (Consumer::Anonymous, None, None),
@@ -183,12 +183,11 @@ async fn proven<R: Guarded>(
 }
 
 /// A client may show several keys of ours: none of them is for whoever is behind us.
-fn take_out_others(consumers: &ConsumerTable, headers: &mut HeaderMap) {
-    for (name, prefix) in USUAL {
-        let places = Places { headers, query: "" };
-        let is_ours = |key: &str| consumers.find(key.as_bytes(), 0).is_ok();
-        if places.header(&name, prefix).is_some_and(is_ours) {
-            headers.remove(&name);
+fn take_out_others(consumers: &ConsumerTable, headers: &mut HeaderMap, uri: &mut Uri) {
+    for source in usual() {
+        let places = Places { headers, query: uri.query().unwrap_or_default() };
+        if places.find(source).is_some_and(|key| consumers.find(key.as_bytes(), 0).is_ok()) {
+            take_out(source, (headers, uri));
         }
     }
 }
@@ -232,8 +231,8 @@ async fn prove(
     (headers, uri): (&HeaderMap, &Uri),
 ) -> Result<Proof, Refusal> {
     let mut proof = Proof::default();
+    let places = Places { headers, query: uri.query().unwrap_or_default() };
     if let Some(access) = access {
-        let places = Places { headers, query: uri.query().unwrap_or_default() };
         let Access { policy: _, jwt, api_keys, cors: _ } = &**access;
         if let Some(keys) = api_keys {
             by_policy(config, keys, &places, &mut proof)?;
@@ -243,7 +242,7 @@ async fn prove(
         }
     }
     if proof.holder.is_none() && !config.snapshot.quota.consumers.is_open() {
-        let (holder, source) = known(sets, config, headers).await?;
+        let (holder, source) = known(sets, config, &places).await?;
         proof.holder = Some(holder);
         proof.sources.push(source);
     }
@@ -354,14 +353,14 @@ fn holder(consumer: Arc<tollgate_crds::Consumer>) -> Holder {
 }
 
 /// A Consumer, by a key or by a token of an issuer that some policy knows.
-async fn known(sets: &KeySets, config: &Active, headers: &HeaderMap) -> Result<(Holder, KeySource), Refusal> {
+async fn known(sets: &KeySets, config: &Active, places: &Places<'_>) -> Result<(Holder, KeySource), Refusal> {
     let quota = &config.snapshot.quota;
-    let refusal = match by_key(&quota.consumers, headers) {
+    let refusal = match by_key(&quota.consumers, places) {
         Ok(found) => return Ok(found),
         Err(refusal) => refusal,
     };
     let (name, prefix) = (header::AUTHORIZATION, "Bearer ");
-    let text = Places { headers, query: "" }.header(&name, prefix);
+    let text = places.header(&name, prefix);
     let Some((text, token)) = text.and_then(|text| Some((text, Token::parse(text).ok()?))) else {
         return Err(refusal);
     };
@@ -383,16 +382,13 @@ async fn known(sets: &KeySets, config: &Active, headers: &HeaderMap) -> Result<(
 }
 
 /// A key of a Consumer, wherever SDKs put theirs: with keys for others beside it, the one that is known counts.
-fn by_key(consumers: &ConsumerTable, headers: &HeaderMap) -> Result<(Holder, KeySource), Refusal> {
-    let places = Places { headers, query: "" };
+fn by_key(consumers: &ConsumerTable, places: &Places<'_>) -> Result<(Holder, KeySource), Refusal> {
     let now_s = now_s();
     let mut refusal = Refusal::NoKey;
-    for (name, prefix) in USUAL {
-        let Some(key) = places.header(&name, prefix) else { continue };
+    for source in usual() {
+        let Some(key) = places.find(source) else { continue };
         match consumers.find(key.as_bytes(), now_s) {
-            Ok(holder) => {
-                return Ok((holder.clone(), KeySource::Header { name, prefix: prefix.into() }));
-            }
+            Ok(holder) => return Ok((holder.clone(), source.clone())),
             Err(why) if !matches!(refusal, Refusal::ExpiredKey { .. }) => refusal = refused(why),
             Err(_) => {}
         }
