@@ -91,7 +91,8 @@ pub(crate) struct Accepted {
 
 /// Reads method and path. Base URLs with and without `/v1` both work: clients append either form to what they are given.
 /// Google's clients append `/v1beta`, or a project in front.
-pub(crate) fn asked(method: &Method, path: &str) -> Result<Asked, Refusal> {
+pub(crate) fn asked<B>(request: &Request<B>) -> Result<Asked, Refusal> {
+    let (method, path) = (request.method(), request.uri().path());
     let (anthropic, rest) = match path.strip_prefix("/anthropic") {
         Some(rest) if rest.starts_with('/') => (true, rest),
         Some(_) | None => (false, path),
@@ -116,6 +117,7 @@ pub(crate) fn asked(method: &Method, path: &str) -> Result<Asked, Refusal> {
         "/chat/completions" if dialect.is_none() => posted(Endpoint::ChatCompletions),
         "/completions" if dialect.is_none() => posted(Endpoint::Completions),
         "/embeddings" if dialect.is_none() => posted(Endpoint::Embeddings),
+        "/responses" if dialect.is_none() && is_websocket(request) => return Err(Refusal::NoWebSocket),
         "/responses" if dialect.is_none() => posted(Endpoint::Responses),
         "/responses/input_tokens" if dialect.is_none() => posted(Endpoint::InputTokens),
         "/images/generations" if dialect.is_none() => posted(Endpoint::ImageGenerations),
@@ -139,6 +141,12 @@ pub(crate) fn asked(method: &Method, path: &str) -> Result<Asked, Refusal> {
         },
     };
     only((method, path), expected, asked)
+}
+
+fn is_websocket<B>(request: &Request<B>) -> bool {
+    let upgrade = request.headers().get(header::UPGRADE);
+    request.method() == Method::GET
+        && upgrade.is_some_and(|to| to.as_bytes().eq_ignore_ascii_case(b"websocket"))
 }
 
 fn only((method, path): (&Method, &str), expected: Method, asked: Asked) -> Result<Asked, Refusal> {

@@ -53,7 +53,7 @@ use trail::Trail;
 /// Answers one request. It never fails: a refusal is an answer too, in the client's own dialect.
 pub(crate) async fn answer(gateway: &Gateway, mut incoming: Incoming) -> Response<ReplyBody> {
     path::make_plain(incoming.request.uri_mut());
-    let asked = accept::asked(incoming.request.method(), incoming.request.uri().path());
+    let asked = accept::asked(&incoming.request);
     let dialect = accept::dialect(&asked, incoming.request.headers());
     let mut trail = Trail::begin(&gateway.telemetry, &incoming, dialect);
     trail.span = gateway.telemetry.begin_span(incoming.request.headers_mut());

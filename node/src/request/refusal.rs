@@ -34,6 +34,8 @@ pub(crate) enum Refusal {
         path: String,
         expected: Method,
     },
+    /// Clients such as Codex fall back to HTTP when their WebSocket handshake gets 426.
+    NoWebSocket,
     EncodedBody {
         encoding: String,
     },
@@ -161,6 +163,7 @@ impl Refusal {
             Self::UnknownPath { .. } => "unknown_path",
             Self::Misdirected { .. } => "misdirected",
             Self::WrongMethod { .. } => "wrong_method",
+            Self::NoWebSocket => "no_websocket",
             Self::EncodedBody { .. } => "encoded_body",
             Self::TooLarge { .. } => "too_large",
             Self::BodyTimeout { .. } => "body_timeout",
@@ -200,6 +203,7 @@ impl Refusal {
             Self::UnknownPath { .. }
             | Self::Misdirected { .. }
             | Self::WrongMethod { .. }
+            | Self::NoWebSocket
             | Self::EncodedBody { .. }
             | Self::TooLarge { .. }
             | Self::Malformed(_)
@@ -243,6 +247,7 @@ impl Refusal {
             Self::UnknownPath { .. }
             | Self::Misdirected { .. }
             | Self::WrongMethod { .. }
+            | Self::NoWebSocket
             | Self::EncodedBody { .. }
             | Self::TooLarge { .. }
             | Self::BodyTimeout { .. }
@@ -276,6 +281,7 @@ impl Refusal {
             Self::UnknownPath { .. } | Self::UnknownModel { .. } => (Code::NOT_FOUND, Kind::NotFound),
             Self::Misdirected { .. } => (Code::MISDIRECTED_REQUEST, Kind::InvalidRequest),
             Self::WrongMethod { .. } => (Code::METHOD_NOT_ALLOWED, Kind::InvalidRequest),
+            Self::NoWebSocket => (Code::UPGRADE_REQUIRED, Kind::InvalidRequest),
             Self::EncodedBody { .. } => (Code::UNSUPPORTED_MEDIA_TYPE, Kind::InvalidRequest),
             Self::TooLarge { .. } => (Code::PAYLOAD_TOO_LARGE, Kind::TooLarge),
             Self::BodyTimeout { .. } => (Code::REQUEST_TIMEOUT, Kind::Timeout),
@@ -313,6 +319,7 @@ impl Refusal {
                 format!("this connection was begun for another host than {host}; connect anew for it")
             }
             Self::WrongMethod { got, path, expected } => format!("{path} takes {expected}, got {got}"),
+            Self::NoWebSocket => "WebSocket is not supported here; send the request with POST".to_owned(),
             Self::EncodedBody { encoding } => {
                 format!(
                     "the content-encoding {encoding} is not supported; send the body as gzip or uncompressed"
