@@ -70,3 +70,17 @@ fn a_reply_can_move_between_threads() {
     fn is_send<T: Send>(_: &T) {}
     is_send(&Replies::new(Wire::Messages, Wire::ChatCompletions, true).begin(true));
 }
+
+/// 2,048 vectors of 3,072 numbers are over 100 MB as OpenAI formats them.
+#[test]
+fn a_body_too_large_to_keep_is_metered_from_its_end() {
+    let mut reply = Replies::new(Wire::Embeddings, Wire::Embeddings, false).begin(false);
+    let numbers = std::iter::repeat_n(Bytes::from("0.1,".repeat(250_000)), 130);
+    let end = [r#"0]}],"model":"m","usa"#, r#"ge":{"prompt_tokens":9,"total_tokens":9}}"#].map(Bytes::from);
+    let mut out = Vec::new();
+    for chunk in [Bytes::from(r#"{"data":[{"embedding":["#)].into_iter().chain(numbers).chain(end) {
+        reply.feed(chunk, &mut out).unwrap();
+    }
+    reply.finish(&mut out).unwrap();
+    assert_eq!((out.len(), reply.seen().usage.map(|usage| usage.input)), (133, Some(9)));
+}

@@ -74,7 +74,7 @@ fn images_reach_every_client() {
 
 #[test]
 fn large_images_arrive_whole() {
-    for (backend, megabytes) in [(GEMINI, 5), (OPENAI, 3)] {
+    for (backend, megabytes) in [(GEMINI, 20), (OPENAI, 3)] {
         let data = "QUJD".repeat(megabytes * 1024 * 1024 / 3);
         for mode in MODES {
             let body = received(ChatCompletions, backend, mode, &data).unwrap();

@@ -2,6 +2,8 @@
 
 use bytes::Bytes;
 
+use crate::passthrough::ends::LONGEST_TAIL;
+
 /// A body that is read when it is whole; up to a limit.
 pub(super) struct Kept {
     parts: Vec<Bytes>,
@@ -17,11 +19,20 @@ impl Kept {
     /// Keeps the chunk's memory, without a copy.
     pub(super) fn keep(&mut self, chunk: &Bytes) {
         self.length += chunk.len();
+        self.parts.push(chunk.clone());
         if self.is_over() {
-            self.parts = Vec::new();
-        } else {
-            self.parts.push(chunk.clone());
+            let mut length = 0;
+            let first = self.parts.iter().rposition(|part| {
+                length += part.len();
+                length >= LONGEST_TAIL
+            });
+            self.parts.drain(..first.unwrap_or(0));
         }
+    }
+
+    /// The end of a body that is over the limit, where providers put the usage.
+    pub(super) fn tail(&self) -> Vec<u8> {
+        self.parts.concat()
     }
 
     pub(super) const fn is_over(&self) -> bool {
@@ -30,9 +41,8 @@ impl Kept {
 
     /// The whole body, unless it was over the limit.
     pub(super) fn take(&mut self) -> Option<Bytes> {
-        let mut parts = std::mem::take(&mut self.parts);
+        let mut parts = (!self.is_over()).then(|| std::mem::take(&mut self.parts))?;
         match parts.len() {
-            _ if self.is_over() => None,
             1 => parts.pop(),
             _ => Some(parts.concat().into()),
         }

@@ -21,7 +21,7 @@ use crate::framing::json_list::JsonList;
 use crate::gather::Gather;
 use crate::passthrough::{
     Kind, PassStream, UsageChunk, Watch, WatchChoices, WatchCohere, WatchGenerated, WatchMedia,
-    WatchMessages, WatchResponses, whole,
+    WatchMessages, WatchResponses, ends, whole,
 };
 use crate::peek::Peek;
 use crate::seen::Seen;
@@ -355,7 +355,6 @@ impl Reply {
     fn take(&mut self, chunk: Bytes, out: &mut Vec<Bytes>) -> Result<(), Malformed> {
         match &mut self.body {
             Body::Pass(kept) => {
-                // An answer that is too large to be read still passes; it is only not metered.
                 kept.keep(&chunk);
                 out.push(chunk);
                 Ok(())
@@ -380,7 +379,7 @@ impl Reply {
         match &mut self.body {
             Body::Pass(kept) => match kept.take() {
                 Some(body) => whole::note(self.replies.client, &body, &mut self.seen)?,
-                None => self.seen.complete = true,
+                None => ends::note_tail(self.replies.client, &kept.tail(), &mut self.seen),
             },
             Body::Collect(kept) => {
                 let body = kept.take().ok_or_else(too_large)?;

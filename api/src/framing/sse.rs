@@ -10,8 +10,8 @@ use memchr::memchr2;
 
 use crate::error::Malformed;
 
-/// The largest event that is taken; a completed answer of the Responses API repeats the whole answer in one.
-pub(crate) const EVENT_LIMIT_BYTES: usize = 8 * 1024 * 1024;
+/// The max size of an event. One event can hold a whole response with its images, so this equals the limit on those.
+pub(crate) const EVENT_LIMIT_BYTES: usize = 64 * 1024 * 1024;
 
 /// Room that is kept for cut events; one large event must not hold its memory for as long as the stream lasts.
 const KEPT_ROOM_BYTES: usize = 16 * 1024;

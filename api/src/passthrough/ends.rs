@@ -13,22 +13,19 @@ use serde::de::{IgnoredAny, MapAccess, Visitor};
 use super::choices::Chunk;
 use crate::borrowed::Text;
 use crate::seen::Seen;
+use crate::wire::Wire;
 
 /// Shorter bodies are read whole: there is little in between.
 const LONG: usize = 256;
 /// A usage with all its details is a few hundred bytes; whatever stands behind it is short too.
-const LONGEST_TAIL: usize = 8 * 1024;
+pub(crate) const LONGEST_TAIL: usize = 8 * 1024;
 
 /// Notes model and usage of the answer `body`. False: nothing was noted, and it has to be read whole.
 pub(super) fn note(body: &[u8], seen: &mut Seen) -> bool {
     if body.len() < LONG {
         return false;
     }
-    let from = body.len() - LONGEST_TAIL.min(body.len());
-    let Some(at) = memmem::rfind(&body[from..], b"\"usage\"") else { return false };
-    let mut tail = Vec::with_capacity(body.len() - from - at + 1);
-    tail.push(b'{');
-    tail.extend_from_slice(&body[from + at..]);
+    let Some(tail) = usage_object(body) else { return false };
     let Some(chunk) = serde_json::from_slice::<Chunk<'_>>(&tail).ok().filter(Chunk::bears_usage) else {
         return false;
     };
@@ -36,6 +33,21 @@ pub(super) fn note(body: &[u8], seen: &mut Seen) -> bool {
     chunk.note(seen);
     seen.answered_by(&model);
     true
+}
+
+/// Notes the usage of a response that was too large to keep, given its last bytes.
+pub(crate) fn note_tail(wire: Wire, tail: &[u8], seen: &mut Seen) {
+    if let Some(object) = usage_object(tail) {
+        let _without_usage_it_is_estimated = super::whole::note(wire, &object, seen);
+    }
+    seen.complete = true;
+}
+
+/// The members from the last `usage` or `usageMetadata` on, as an object. It is valid JSON only if they are top-level members.
+fn usage_object(body: &[u8]) -> Option<Vec<u8>> {
+    let tail = &body[body.len().saturating_sub(LONGEST_TAIL)..];
+    let at = memmem::rfind(tail, b"\"usage\"").or_else(|| memmem::rfind(tail, b"\"usageMetadata\""))?;
+    Some([b"{", &tail[at..]].concat())
 }
 
 /// The model, if it stands before what is long.

@@ -18,7 +18,7 @@ use crate::seen::Seen;
 mod choices;
 mod cohere;
 mod converse;
-mod ends;
+pub(crate) mod ends;
 mod generated;
 mod media;
 mod messages;

@@ -17,7 +17,7 @@ use hyper::body::{Body, Frame, Incoming, SizeHint};
 
 /// Decoded at once.
 const STEP_BYTES: usize = 1024;
-/// Of an answer that is compressed: as much as is read of one that is not.
+/// The max output of one step. The whole body has the same limits as one that is not compressed.
 const MOST_BYTES: usize = 64 * 1024 * 1024;
 const BROTLI_BUFFER_BYTES: usize = 4 * 1024;
 
@@ -44,7 +44,6 @@ enum Decoder {
 #[derive(Default)]
 struct Sink {
     decoded: Vec<u8>,
-    total: usize,
 }
 
 /// Why no more comes.
@@ -189,8 +188,7 @@ impl Decoder {
 
 impl Write for Sink {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.total += bytes.len();
-        if self.total > MOST_BYTES {
+        if self.decoded.len() + bytes.len() > MOST_BYTES {
             return Err(io::Error::other(format!("it is larger than the {MOST_BYTES} bytes that are taken")));
         }
         self.decoded.extend_from_slice(bytes);
