@@ -16,6 +16,9 @@ use crate::gateway::Gateway;
 /// Between two looks at the breakers.
 const LOOK: Duration = Duration::from_millis(100);
 
+/// Separates an address from a model in a gossiped name.
+const MODEL: &str = " model ";
+
 /// Goes on for as long as the node runs.
 pub(crate) async fn share(gateway: Arc<Gateway>, breakers: Breakers) {
     let gossip = gateway.member.node.gossip();
@@ -55,25 +58,36 @@ enum Word {
 impl Said {
     /// What has changed since the last look.
     fn look(&mut self, breakers: &Breakers, now_ms: u64) -> Vec<Word> {
-        let breakers = breakers.lock().unwrap_or_else(PoisonError::into_inner);
-        let open = |name: &str| breakers.get(name).and_then(|breaker| breaker.open_until());
+        let breakers = open_breakers(breakers);
+        let open = |name: &str| breakers.contains_key(name);
         let mut words = Vec::new();
         self.until_ms.retain(|name, _| {
-            let stays = open(name).is_some();
+            let stays = open(name);
             if !stays {
                 words.push(Word::Works { name: name.clone() });
             }
             stays
         });
-        for (name, breaker) in &*breakers {
-            let Some(until_ms) = breaker.open_until().filter(|until_ms| *until_ms > now_ms) else { continue };
-            if self.until_ms.get(name) != Some(&until_ms) {
+        for (name, &until_ms) in &breakers {
+            if until_ms > now_ms && self.until_ms.get(name) != Some(&until_ms) {
                 self.until_ms.insert(name.clone(), until_ms);
                 words.push(Word::Fails { name: name.clone(), for_ms: until_ms - now_ms });
             }
         }
         words
     }
+}
+
+/// Until when each breaker is open, by the name under which it is gossiped.
+fn open_breakers(breakers: &Breakers) -> BTreeMap<String, u64> {
+    let mut open = BTreeMap::new();
+    for (name, breaker) in &*breakers.lock().unwrap_or_else(PoisonError::into_inner) {
+        open.extend(breaker.open_until().map(|until_ms| (name.clone(), until_ms)));
+        for (model, breaker) in breaker.models.all() {
+            open.extend(breaker.open_until().map(|until_ms| (format!("{name}{MODEL}{model}"), until_ms)));
+        }
+    }
+    open
 }
 
 /// News are believed once: a success of our own, which comes later, counts more.
@@ -84,8 +98,13 @@ fn hear(verdicts: &mut watch::Receiver<Verdicts>, breakers: &Breakers, now_ms: u
     let wall_ms = clock::unix_ms();
     let breakers = breakers.lock().unwrap_or_else(PoisonError::into_inner);
     for (name, verdict) in &*verdicts.borrow_and_update() {
+        let until_ms = now_ms + verdict.until_ms.saturating_sub(wall_ms);
         if let Some(breaker) = breakers.get(name) {
-            breaker.doubt(now_ms + verdict.until_ms.saturating_sub(wall_ms));
+            breaker.doubt(until_ms);
+        } else if let Some((address, model)) = name.split_once(MODEL)
+            && let Some(breaker) = breakers.get(address)
+        {
+            breaker.models.entry(model, now_ms).doubt(until_ms);
         }
     }
 }

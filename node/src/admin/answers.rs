@@ -136,7 +136,7 @@ pub(super) fn status(admin: &Admin) -> Answer {
     let now_ms = admin.gateway.elapsed_ms();
     let backends = config.snapshot.backends.iter().map(|backend| {
         let upstream = config.upstreams.get(&backend.name);
-        let readiness = upstream.map_or(Readiness::Broken, |upstream| upstream.readiness(now_ms));
+        let readiness = upstream.map_or(Readiness::Broken, |upstream| upstream.readiness("", now_ms));
         let health = match readiness {
             Readiness::Ready => "ready",
             Readiness::Doubted => "doubted",

@@ -97,7 +97,7 @@ pub(crate) async fn reserve(
         member: Arc::clone(&gateway.member),
         request_bytes: accepted.body.len(),
     };
-    while let Some(candidate) = forward::choose(gateway, plan, &passed_over) {
+    while let Some(candidate) = forward::choose(gateway, plan, &accepted.peek.model, &passed_over) {
         passed_over[candidate] = true;
         let others = if passed_over.iter().all(|is_out| *is_out) { Others::None } else { Others::Left };
         match hold(gateway, plan, accepted, (candidate, others)).await.inspect_err(|no| no.note(gateway)) {

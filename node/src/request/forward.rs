@@ -4,6 +4,7 @@
 mod counting;
 mod distrust;
 mod gather;
+mod health;
 mod hear;
 mod parts;
 mod prove;
@@ -47,8 +48,6 @@ const MOST_UNWANTED: u32 = 3;
 const FEW: usize = 8;
 /// Before the only backend is tried a second time; drawn between half of this and all of it.
 const SECOND_TRY_PAUSE: Duration = Duration::from_millis(200);
-/// A backend that says 429 and not for how long is left alone for this long while others can serve.
-const UNASKED_PAUSE: Duration = Duration::from_secs(1);
 /// An answer that must be whole before it can be translated.
 const COLLECT_LIMIT: usize = 64 * 1024 * 1024;
 
@@ -149,7 +148,11 @@ pub(crate) async fn first_byte(
         }
         // Nobody else is left: the one that there is gets a second chance.
         let second_try = attempt == 1 && again == Some(Again::Anywhere);
-        let other = if attempt == 0 { Some(admission.candidate) } else { choose(gateway, plan, &tried) };
+        let other = if attempt == 0 {
+            Some(admission.candidate)
+        } else {
+            choose(gateway, plan, &accepted.peek.model, &tried)
+        };
         let Some(index) = other.or(second_try.then_some(trail.candidate)) else {
             break;
         };
@@ -220,7 +223,7 @@ impl From<Did> for Work {
 }
 
 /// The candidate that is next, if any is left.
-pub(crate) fn choose(gateway: &Gateway, plan: &Plan, tried: &[bool]) -> Option<usize> {
+pub(crate) fn choose(gateway: &Gateway, plan: &Plan, model: &str, tried: &[bool]) -> Option<usize> {
     if let ([only], [false]) = (&plan.rule.candidates[..], tried) {
         return (only.weight > 0).then_some(0); // However it fares: there is no other.
     }
@@ -229,7 +232,7 @@ pub(crate) fn choose(gateway: &Gateway, plan: &Plan, tried: &[bool]) -> Option<u
         priority: candidate.priority,
         distance: plan.config.upstream(candidate).map(Upstream::distance).unwrap_or_default(),
         weight: candidate.weight,
-        readiness: readiness(plan, candidate, now_ms),
+        readiness: readiness(plan, candidate, model, now_ms),
         tried: *tried,
     });
     // Looked at more than once.
@@ -237,9 +240,9 @@ pub(crate) fn choose(gateway: &Gateway, plan: &Plan, tried: &[bool]) -> Option<u
     choice::next(standing.iter().copied(), rand::random())
 }
 
-fn readiness(plan: &Plan, candidate: &Candidate, now_ms: u64) -> Readiness {
+fn readiness(plan: &Plan, candidate: &Candidate, model: &str, now_ms: u64) -> Readiness {
     let upstream = plan.config.upstream(candidate);
-    upstream.map_or(Readiness::Broken, |upstream| upstream.readiness(now_ms))
+    upstream.map_or(Readiness::Broken, |upstream| upstream.readiness(&candidate.model(model), now_ms))
 }
 
 /// As a policy says; as many as there are backends, and one more, would be asked at most.
@@ -344,7 +347,7 @@ impl Attempt<'_> {
 
     async fn call(&self, upstream: &Upstream, mut prepared: Prepared) -> Result<Reply, Failed> {
         let Prepared { path, headers, body, .. } = &mut prepared;
-        let letter = Letter { method: &Method::POST, path, headers, body };
+        let letter = Letter { model: self.model, method: &Method::POST, path, headers, body };
         let ways = Ways::find(upstream, self.gateway.elapsed_ms(), letter).await;
         let mut ways = ways.map_err(|why| self.no_way(why, &prepared.replies))?;
         let (endpoint, sent) = loop {

@@ -182,8 +182,13 @@ impl Passage<'_> {
                 accept::whole(body, &gateway.limits, gateway.limits.body_bytes(most)).await?;
             (known, held) = (whole.into(), Some(memory));
         }
-        let letter =
-            Letter { method: &accepted.method, path: &path, headers: &mut headers, body: &mut known };
+        let letter = Letter {
+            model: "",
+            method: &accepted.method,
+            path: &path,
+            headers: &mut headers,
+            body: &mut known,
+        };
         let ways = Ways::find(upstream, gateway.elapsed_ms(), letter).await;
         let mut ways = ways.map_err(|why| self.no_way(why))?;
         let endpoint = ways.next().ok_or_else(|| self.unreachable("it has no address"))?;

@@ -14,6 +14,8 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 
+use crate::per_model::PerModel;
+
 /// Failures in a row that open the breaker.
 const FAILURES_TO_OPEN: u32 = 5;
 /// The first rest.
@@ -23,8 +25,8 @@ const LONGEST_REST_MS: u64 = 60_000;
 /// A probe that was never answered for does not block the next for longer than this.
 const PROBE_WINDOW_MS: u64 = 10_000;
 
-/// Whether an address should be called.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// Whether an address should be called. The later, the worse.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Health {
     /// Call it.
     Closed,
@@ -32,10 +34,10 @@ pub enum Health {
     Doubted,
     /// Its rest is over: one caller may try, see [`Breaker::probe`].
     HalfOpen,
-    /// It failed again and again; not before its rest is over.
-    Open,
     /// It asked to be left alone for a while (`Retry-After`).
     Resting,
+    /// It failed again and again; not before its rest is over.
+    Open,
 }
 
 /// The breaker of one address.
@@ -50,6 +52,8 @@ pub struct Breaker {
     probing: AtomicBool,
     rest_until_ms: AtomicU64,
     doubted_until_ms: AtomicU64,
+    /// Rate limits and overloads, which affect one model at this address.
+    pub models: PerModel,
 }
 
 impl Breaker {
@@ -67,6 +71,23 @@ impl Breaker {
         } else {
             Health::Closed
         }
+    }
+
+    /// The worse of the address's health and the model's.
+    pub fn check_model(&self, model: &str, now_ms: u64) -> Health {
+        let of_model = self.models.get(model).map_or(Health::Closed, |breaker| breaker.check(now_ms));
+        self.check(now_ms).max(of_model)
+    }
+
+    /// Takes the probe of the address and of the model, whichever is half-open.
+    pub fn probe_model(&self, model: &str, now_ms: u64) -> bool {
+        let may_pass = |breaker: &Self| breaker.open_until().is_none() || breaker.probe(now_ms);
+        may_pass(self) && self.models.get(model).is_none_or(|breaker| may_pass(&breaker))
+    }
+
+    /// What is left of the pause that it asked for.
+    pub fn rest_ms(&self, now_ms: u64) -> u64 {
+        self.rest_until_ms.load(Ordering::Relaxed).saturating_sub(now_ms)
     }
 
     /// Takes the one probe of a half-open breaker. False: somebody else has it.

@@ -18,6 +18,7 @@ pub mod keys;
 mod lanes;
 mod learned;
 mod oidc;
+pub mod per_model;
 mod pool;
 mod proofs;
 mod renewal;
@@ -277,11 +278,11 @@ impl Upstream {
     }
 
     /// The endpoint whose turn it is among the healthy ones, else among those that others doubt; none if all are broken.
-    fn healthy(&self, now_ms: u64) -> Option<&Endpoint> {
+    fn healthy(&self, model: &str, now_ms: u64) -> Option<&Endpoint> {
         let mut doubted = None;
-        let sure = self.in_turn().find(|endpoint| match endpoint.breaker.check(now_ms) {
+        let sure = self.in_turn().find(|endpoint| match endpoint.breaker.check_model(model, now_ms) {
             Health::Closed => true,
-            Health::HalfOpen => endpoint.breaker.probe(now_ms),
+            Health::HalfOpen => endpoint.breaker.probe_model(model, now_ms),
             Health::Doubted => {
                 doubted = doubted.or(Some(*endpoint));
                 false
@@ -294,7 +295,7 @@ impl Upstream {
     /// One endpoint: that of this address as long as there is one, else whose turn it is.
     pub fn one(&self, address: Option<&str>, now_ms: u64) -> Option<&Endpoint> {
         let known = address.and_then(|address| self.endpoints.iter().find(|one| one.authority == address));
-        known.or_else(|| self.healthy(now_ms)).or_else(|| self.any())
+        known.or_else(|| self.healthy("", now_ms)).or_else(|| self.any())
     }
 
     /// The endpoint at an address that its picker names: it may know of one before this node does.
@@ -318,19 +319,19 @@ impl Upstream {
         self.endpoints.iter().map(|endpoint| endpoint.distance).min().unwrap_or_default()
     }
 
-    /// The best that any of its endpoints is, without taking a probe.
-    pub fn readiness(&self, now_ms: u64) -> Readiness {
+    /// The best that any of its endpoints is for `model`, without taking a probe. An empty name stands for the backend itself.
+    pub fn readiness(&self, model: &str, now_ms: u64) -> Readiness {
         if self.endpoints.is_empty() && self.elsewhere.is_some() {
             return Readiness::Ready; // Its picker knows.
         }
-        let each = self.endpoints.iter().map(|endpoint| match endpoint.breaker.check(now_ms) {
+        let each = self.endpoints.iter().map(|endpoint| match endpoint.breaker.check_model(model, now_ms) {
             Health::Closed | Health::HalfOpen => Readiness::Ready,
             Health::Doubted => Readiness::Doubted,
             Health::Resting => Readiness::Resting,
             Health::Open => Readiness::Broken,
         });
         let best = each.min().unwrap_or(Readiness::Broken);
-        let rests = self.proof.keys.as_ref().is_some_and(|keys| keys.all_rest(now_ms));
+        let rests = self.proof.keys.as_ref().is_some_and(|keys| keys.all_rest(model, now_ms));
         if rests { best.max(Readiness::Resting) } else { best }
     }
 

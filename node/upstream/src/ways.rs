@@ -32,6 +32,8 @@ pub struct Seated {
 
 /// A request, which a picker may change.
 pub struct Letter<'a> {
+    /// The model that it asks for; empty for plain HTTP.
+    pub model: &'a str,
     /// GET, POST and so on.
     pub method: &'a http::Method,
     /// With its query.
@@ -62,14 +64,15 @@ impl<'u> Ways<'u> {
     /// Looks for them. `now_ms` is the breakers' time.
     pub async fn find(upstream: &'u Upstream, now_ms: u64, letter: Letter<'_>) -> Result<Self, NoWay> {
         let Some(pool) = &upstream.pool else {
-            let next = upstream.healthy(now_ms).or_else(|| upstream.any()).ok_or(NoWay::NoneReady)?;
+            let next =
+                upstream.healthy(letter.model, now_ms).or_else(|| upstream.any()).ok_or(NoWay::NoneReady)?;
             return Ok(Self::new(upstream, SmallVec::from_iter([Cow::Borrowed(next)])));
         };
         let Some((picker, when_silent)) = &pool.picker else {
-            return Self::by_load(upstream, pool, (letter.body, now_ms));
+            return Self::by_load(upstream, pool, &letter, now_ms);
         };
-        let Letter { method, path, headers, body } = letter;
-        let letter = Letter { method, path, headers, body: &mut *body };
+        let Letter { model, method, path, headers, body } = letter;
+        let letter = Letter { model, method, path, headers: &mut *headers, body: &mut *body };
         // Boxed: most requests ask nobody, and are as large as the largest that they may wait for.
         match Box::pin(Self::by_picker(upstream, picker, now_ms, letter)).await {
             Ok(ways) => Ok(ways),
@@ -77,7 +80,9 @@ impl<'u> Ways<'u> {
             Err(Unpicked::Silent(why)) => {
                 tracing::warn!(%why, "an endpoint picker does not pick");
                 match when_silent {
-                    WhenSilent::Pick => Self::by_load(upstream, pool, (body, now_ms)),
+                    WhenSilent::Pick => {
+                        Self::by_load(upstream, pool, &Letter { model, method, path, headers, body }, now_ms)
+                    }
                     WhenSilent::Refuse => Err(NoWay::Silent),
                 }
             }
@@ -91,14 +96,16 @@ impl<'u> Ways<'u> {
     fn by_load(
         upstream: &'u Upstream,
         pool: &Pooled,
-        (body, now_ms): (&Segments, u64),
+        Letter { model, body, .. }: &Letter<'_>,
+        now_ms: u64,
     ) -> Result<Self, NoWay> {
         let all = &upstream.endpoints;
-        let health = |at: usize| all[at].breaker.check(now_ms);
+        let health = |at: usize| all[at].breaker.check_model(model, now_ms);
         let mut order = pool.best(body, |at| {
             matches!(health(at), Health::Closed | Health::Doubted).then_some(all[at].distance)
         });
-        let is_due = |at: &usize| health(*at) == Health::HalfOpen && all[*at].breaker.probe(now_ms);
+        let is_due =
+            |at: &usize| health(*at) == Health::HalfOpen && all[*at].breaker.probe_model(model, now_ms);
         if let Some(due) = (0..all.len()).find(is_due) {
             order.insert(0, due); // One request finds out whether it is well again; the others stand behind it.
         }
@@ -117,9 +124,9 @@ impl<'u> Ways<'u> {
         now_ms: u64,
         letter: Letter<'_>,
     ) -> Result<Self, Unpicked> {
-        let Letter { method, path, headers, body } = letter;
+        let Letter { model, method, path, headers, body } = letter;
         // It knows its pods better than this node does, but for those that fail here.
-        let is_usable = |endpoint: &&Endpoint| endpoint.breaker.check(now_ms) != Health::Open;
+        let is_usable = |endpoint: &&Endpoint| endpoint.breaker.check_model(model, now_ms) != Health::Open;
         let usable: Vec<&Endpoint> = upstream.endpoints.iter().filter(is_usable).collect();
         let some_fail = !usable.is_empty() && usable.len() < upstream.endpoints.len();
         let among = some_fail.then(|| usable.iter().map(|one| one.authority.to_string()).collect());

@@ -1,12 +1,11 @@
-//! What an upstream says: a good answer, of which the first bytes are waited for, or a no, and what that means for its health.
+//! What an upstream says: a good answer, of which the first bytes are waited for, or a no.
 
 use std::time::Duration;
 
 use http::response::Parts;
-use http::{HeaderMap, HeaderValue, Response, StatusCode, header};
+use http::{HeaderMap, HeaderValue, Response, header};
 use http_body_util::{BodyExt, Limited};
 use hyper::body::Body as _;
-use tollgate_api::error::{ApiError, ErrorKind};
 use tollgate_api::exchange;
 use tollgate_api::exchange::{Mode, Replies, Reply as Reading};
 use tollgate_runtime::clock;
@@ -15,11 +14,8 @@ use tollgate_upstream::answer::Answer;
 use tollgate_upstream::retry::pause_asked;
 
 use super::prove::Call;
-use super::{
-    Again, Attempt, COLLECT_LIMIT, Content, Did, Failed, Reply, Taken, UNASKED_PAUSE, milliseconds, within,
-};
+use super::{Attempt, COLLECT_LIMIT, Content, Did, Failed, Reply, Taken, within};
 use crate::request::hop;
-use crate::request::refusal::Refusal;
 use crate::request::translate::Prepared;
 
 /// Answers in text are shorter.
@@ -72,7 +68,7 @@ impl Attempt<'_> {
                                 .feed(data, &mut ready)
                                 .map_err(|error| self.broken(endpoint, &error.message).half_way())?;
                             if let (Some(said), 0) = (&reading.seen().failure, reading.seen().output_events) {
-                                return Err(self.failed_at_once(call, said));
+                                return Err(self.error_event(&endpoint.breaker, call.proof.key(), said));
                             }
                         }
                         Some(Err(_)) => {
@@ -99,7 +95,7 @@ impl Attempt<'_> {
                 Content::Whole(ready)
             }
         };
-        endpoint.breaker.succeeded();
+        self.succeeded(&endpoint.breaker);
         Ok(self.reply(head, reading, content))
     }
 
@@ -154,8 +150,6 @@ impl Attempt<'_> {
         call: &Call<'_>,
         Prepared { replies, added, .. }: &Prepared,
     ) -> Failed {
-        let endpoint = call.endpoint;
-        let now_ms = self.gateway.elapsed_ms();
         let status = response.status();
         let pause = pause_asked(response.headers());
         let (head, body) = response.into_parts();
@@ -164,67 +158,11 @@ impl Attempt<'_> {
         let body = collected.and_then(Result::ok).filter(|_| is_readable);
         let body = body.map(http_body_util::Collected::to_bytes).unwrap_or_default();
         let meant = exchange::meant(status, &body);
-        let again = match meant.as_u16() {
-            _ if let Some(again) = self.turned_away(call, meant, pause) => {
-                endpoint.breaker.succeeded();
-                again
-            }
-            429 => {
-                endpoint.breaker.rest(now_ms, milliseconds(pause.unwrap_or(UNASKED_PAUSE)));
-                Again::Elsewhere
-            }
-            // This backend may lack the model that another one has.
-            403 | 404 if !self.plan.rule.trying.statuses.contains(&meant.as_u16()) => {
-                endpoint.breaker.succeeded();
-                Again::Elsewhere
-            }
-            // Bedrock's word for a model that failed, not its service.
-            424 => {
-                endpoint.breaker.succeeded();
-                Again::Anywhere
-            }
-            // Not implemented, and no such HTTP version: asking again changes nothing.
-            501 | 505 => Again::Elsewhere,
-            408 | 500..=599 => {
-                endpoint.breaker.failed(now_ms);
-                Again::Anywhere
-            }
-            other => {
-                endpoint.breaker.succeeded();
-                if self.plan.rule.trying.statuses.contains(&other) { Again::Anywhere } else { Again::Never }
-            }
-        };
+        let again = self.error_status(call, meant, pause);
         let unwanted = added.named_in(status, &body);
         let body = replies.error(status, call.proof.hidden_in(body), self.request_id);
         let refusal = self.told(call, (status, meant), (hop::told_with_errors(&head.headers), body));
         Failed { did: Did::Refuse, unwanted, ..Failed::with(refusal, again) }
-    }
-
-    /// The stream's first word was an error: as good as an error status, which it would have been a moment earlier.
-    fn failed_at_once(&self, call: &Call<'_>, said: &ApiError) -> Failed {
-        let endpoint = call.endpoint;
-        let now_ms = self.gateway.elapsed_ms();
-        let again = match said.kind {
-            ErrorKind::InvalidRequest
-            | ErrorKind::Authentication
-            | ErrorKind::Permission
-            | ErrorKind::NotFound
-            | ErrorKind::TooLarge => {
-                endpoint.breaker.succeeded();
-                Again::Never
-            }
-            ErrorKind::RateLimited | ErrorKind::QuotaExhausted => {
-                self.turned_away(call, StatusCode::TOO_MANY_REQUESTS, None).unwrap_or_else(|| {
-                    endpoint.breaker.rest(now_ms, milliseconds(UNASKED_PAUSE));
-                    Again::Elsewhere
-                })
-            }
-            ErrorKind::Overloaded | ErrorKind::Timeout | ErrorKind::Upstream | ErrorKind::Internal => {
-                endpoint.breaker.failed(now_ms);
-                Again::Anywhere
-            }
-        };
-        Failed { did: Did::Refuse, ..Failed::with(Refusal::FailedAtOnce(said.clone()), again) }
     }
 }
 

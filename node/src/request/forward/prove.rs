@@ -14,7 +14,7 @@ use tollgate_upstream::keys::InUse;
 use tollgate_upstream::tokens::{Token, Tokens};
 use tollgate_upstream::{Endpoint, Upstream};
 
-use super::{Again, Attempt, Failed, UNASKED_PAUSE, milliseconds, within};
+use super::{Again, Attempt, Failed, milliseconds, within};
 use crate::request::refusal::Refusal;
 use crate::request::translate::Outgoing;
 
@@ -59,6 +59,10 @@ impl Proof {
         }
     }
 
+    pub(super) fn key(&self) -> Option<&InUse> {
+        if let Self::Key(key) = self { Some(key) } else { None }
+    }
+
     pub(super) fn into_key(self) -> Option<InUse> {
         match self {
             Self::Key(key) => Some(key),
@@ -88,7 +92,7 @@ impl Attempt<'_> {
             return Ok(Proof::Token(token));
         }
         let now_ms = self.gateway.elapsed_ms();
-        let Some(key) = upstream.proof.keys.as_ref().and_then(|keys| keys.choose(now_ms)) else {
+        let Some(key) = upstream.proof.keys.as_ref().and_then(|keys| keys.choose(self.model, now_ms)) else {
             return Ok(Proof::NotOurs);
         };
         credentials::show(backend, key.expose(), &mut outgoing.headers)
@@ -140,24 +144,16 @@ impl Attempt<'_> {
         status: StatusCode,
         pause: Option<Duration>,
     ) -> Option<Again> {
-        let is_limit = status == StatusCode::TOO_MANY_REQUESTS;
         let is_unknown = status == StatusCode::UNAUTHORIZED;
         let is_denied = is_unknown || status == StatusCode::PAYMENT_REQUIRED;
         match &call.proof {
             Proof::Key(key) => {
-                let keys = call.upstream.proof.keys.as_ref()?;
-                // The limit of a single key is as well the address's.
-                if !(is_denied || is_limit && keys.are_several()) {
-                    return None;
-                }
-                if is_denied {
-                    let (backend, number) = (self.backend(), key.number());
-                    tracing::warn!(%backend, key = number, %status, "an API key was turned away");
-                }
-                let usual = if is_denied { DENIED_PAUSE } else { UNASKED_PAUSE };
+                let keys = call.upstream.proof.keys.as_ref().filter(|_| is_denied)?;
+                let (backend, number) = (self.backend(), key.number());
+                tracing::warn!(%backend, key = number, %status, "an API key was turned away");
                 let now_ms = self.gateway.elapsed_ms();
-                key.turned_away(now_ms, milliseconds(pause.unwrap_or(usual)));
-                Some(if keys.all_rest(now_ms) { Again::Elsewhere } else { Again::WithAnotherKey })
+                key.turned_away(now_ms, milliseconds(pause.unwrap_or(DENIED_PAUSE)));
+                Some(if keys.all_rest(self.model, now_ms) { Again::Elsewhere } else { Again::WithAnotherKey })
             }
             Proof::Token(token) => is_unknown.then(|| {
                 call.upstream.proof.tokens.iter().for_each(|tokens| tokens.doubt(token));
