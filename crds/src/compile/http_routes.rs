@@ -91,7 +91,7 @@ pub(super) fn compile(
             }
         }
         let (request_timeout, attempt_timeout) = match timeouts {
-            Some(_) => read_timeouts(loaded, &path, timeouts.as_ref(), problems),
+            Some(timeouts) => read_timeouts(loaded, &path, timeouts, problems),
             None => (None, None),
         };
         let Filters { changes, host, path, redirect } = read.unwrap_or_default();

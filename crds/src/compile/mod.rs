@@ -34,6 +34,7 @@ mod security;
 mod services;
 mod tags;
 mod targets;
+mod timeouts;
 mod tls;
 mod trying;
 

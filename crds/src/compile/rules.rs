@@ -14,6 +14,7 @@ use super::grants::{Grants, Reference};
 use super::index::Index;
 use super::quota::{exact_models, matches_any_model};
 use super::security::Guards;
+use super::timeouts;
 use super::trying::Policies;
 use crate::load::Loaded;
 use crate::problem::{Problem, shown};
@@ -23,10 +24,11 @@ use crate::resources::{
 };
 use crate::schema::seconds;
 use crate::snapshot::{
-    Candidate, HeaderMatch, Listing, ModelOverride, NewEntry, ResourceName, Rule, TableBuilder, ValueMatch,
+    Candidate, HeaderMatch, Listing, ModelOverride, NewEntry, ResourceName, Rule, TableBuilder, Trying,
+    ValueMatch,
 };
 
-/// Bound on a whole exchange where the route says nothing; Envoy AI Gateway's.
+/// The request timeout of an HTTPRoute whose `timeouts` leave it out.
 const REQUEST_TIMEOUT: Duration = Duration::from_mins(1);
 /// The owner of models where the rule names none.
 const OWNER: &str = "tollgate";
@@ -59,13 +61,14 @@ pub(super) fn compile(
             backend_refs,
             matches,
             timeouts,
-            stream_idle_timeout,
+            stream_idle_timeout: _,
             models_owned_by,
             models_created_at,
             exclude_from_models_endpoint,
         } = rule;
-        let (request_timeout, attempt_timeout) =
-            read_timeouts(route.loaded, &path, timeouts.as_ref(), problems);
+        if let Some(timeouts) = timeouts.as_ref().filter(|timeouts| timeouts.request.is_some()) {
+            read_timeouts(route.loaded, &path, timeouts, problems); // For its problems.
+        }
         let conditions = read_matches(route, (&path, matches), problems);
         let candidates = candidates(context, route, (&path, backend_refs), &conditions, problems);
         let listing = (!exclude_from_models_endpoint).then(|| Listing {
@@ -80,9 +83,7 @@ pub(super) fn compile(
         });
         for (gateway, access, attachments) in places {
             let of_policy = context.policies.of((&route.loaded.name, name.as_deref()), &gateway.name);
-            let of_route = timeouts.as_ref().is_some_and(|timeouts| timeouts.request.is_some());
-            let request_timeout =
-                of_policy.request.as_ref().filter(|_| !of_route).map_or(request_timeout, bound);
+            let timeouts = timeouts::resolve(rule, &of_policy);
             let compiled = Arc::new(Rule {
                 access,
                 models: exact_models(&conditions),
@@ -91,10 +92,10 @@ pub(super) fn compile(
                 name: name.as_ref().map(|name| name.to_string()),
                 gateway: gateway.name.clone(),
                 candidates: candidates.clone(),
-                request_timeout,
-                attempt_timeout: attempt_timeout.or(of_policy.attempt),
-                stream_idle_timeout: stream_idle_timeout.as_ref().map_or(of_policy.idle, bound),
-                trying: of_policy.trying,
+                request_timeout: timeouts.request,
+                attempt_timeout: timeouts.attempt,
+                stream_idle_timeout: timeouts.idle,
+                trying: Trying { headers_timeout: timeouts.headers, ..of_policy.trying },
                 costs: costs::merge(&costs, &gateway.costs),
                 tags: tags.clone(),
                 index: table.next_index(),
@@ -116,12 +117,9 @@ pub(super) fn compile(
 pub(super) fn read_timeouts(
     loaded: &Loaded,
     path: &str,
-    timeouts: Option<&Timeouts>,
+    Timeouts { request, backend_request }: &Timeouts,
     problems: &mut Vec<Problem>,
 ) -> (Option<Duration>, Option<Duration>) {
-    let Some(Timeouts { request, backend_request }) = timeouts else {
-        return (Some(REQUEST_TIMEOUT), None);
-    };
     let whole = request.as_ref().map_or(Some(REQUEST_TIMEOUT), bound);
     let attempt = backend_request.as_ref().and_then(bound);
     if let (Some(whole), Some(longer)) =

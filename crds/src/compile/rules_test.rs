@@ -95,3 +95,34 @@ fn a_star_in_the_backends_model_is_what_the_wildcard_matched() {
         assert_eq!(rule_for(&snapshot, requested).candidates[0].model(requested), sent, "{matches}");
     }
 }
+
+#[test]
+fn default_timeouts_never_shorten_explicit_ones() {
+    #[rustfmt::skip]
+    let rows = [
+        // written                          request, attempt, idle, headers in seconds; 0 is none
+        ("",                                [ 0,  600,  600, 60]),
+        ("timeouts: {}",                    [ 0,  600,  600, 60]),
+        ("timeouts: {request: 30s}",        [30,    0,    0,  0]),
+        ("timeouts: {request: 0s}",         [ 0,    0,    0,  0]),
+        ("timeouts: {backendRequest: 2m}",  [ 0,  120,  600,  0]),
+        ("timeouts: {backendRequest: 1h}",  [ 0, 3600, 3600,  0]),
+        ("streamIdleTimeout: 5s",           [ 0,  600,    5,  0]),
+        ("streamIdleTimeout: 0s",           [ 0,    0,    0,  0]),
+    ];
+    for (written, expected) in rows {
+        let (snapshot, problems) = compiled(&[&format!("{{backendRefs: [{{name: b}}], {written}}}")]);
+        let rule = rule_for(&snapshot, "m");
+        let timeouts = [
+            rule.request_timeout,
+            rule.attempt_timeout,
+            rule.stream_idle_timeout,
+            rule.trying.headers_timeout,
+        ];
+        assert_eq!(
+            (timeouts.map(|one| one.unwrap_or_default().as_secs()), problems),
+            (expected, vec![]),
+            "{written}"
+        );
+    }
+}

@@ -2,12 +2,10 @@
 //! policy of the rule, the route and the Gateway, as Envoy Gateway has it.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use super::attach::created;
 use super::index::{Entry, Index};
 use super::quota::written;
-use super::rules::bound;
 use crate::resources::{
     BackendTrafficPolicySpec, GATEWAY_GROUP, GatewayDuration, HttpTimeout, PerRetry, PolicyTarget,
     PolicyTimeout, Retry, RetryOn,
@@ -20,8 +18,8 @@ pub(super) struct Patience {
     pub(super) trying: Trying,
     /// Bound on the whole exchange; `0s` for none.
     pub(super) request: Option<GatewayDuration>,
-    pub(super) attempt: Option<Duration>,
-    pub(super) idle: Option<Duration>,
+    pub(super) attempt: Option<GatewayDuration>,
+    pub(super) idle: Option<GatewayDuration>,
 }
 
 /// By kind of target (whether it is a Gateway), name and section.
@@ -70,9 +68,9 @@ fn read(BackendTrafficPolicySpec { retry, timeout, .. }: &BackendTrafficPolicySp
     let PolicyTimeout { http, .. } = timeout.clone().unwrap_or_default();
     let HttpTimeout { request_timeout, stream_idle_timeout, .. } = http.unwrap_or_default();
     Patience {
-        trying: Trying { retries: num_retries, statuses: http_status_codes.into() },
+        trying: Trying { retries: num_retries, statuses: http_status_codes.into(), headers_timeout: None },
         request: request_timeout,
-        attempt: attempt.as_ref().and_then(bound),
-        idle: stream_idle_timeout.as_ref().and_then(bound),
+        attempt,
+        idle: stream_idle_timeout,
     }
 }

@@ -66,7 +66,7 @@ pub(crate) struct RouteRule {
     pub(crate) matches: Vec<RouteMatch>,
     /// Bounds on time.
     pub(crate) timeouts: Option<Timeouts>,
-    /// Longest silence of the upstream; none when absent.
+    /// The max time without data from the backend; 0s disables it. Default: 10m, unless `timeouts.request` is set.
     pub(crate) stream_idle_timeout: Option<GatewayDuration>,
     /// `owned_by` of the rule's models in the list of models.
     pub(crate) models_owned_by: Option<String>,
@@ -152,9 +152,9 @@ pub(crate) struct BackendRef {
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct Timeouts {
-    /// The whole exchange, the stream included; 60s when absent, none when 0s.
+    /// The max duration of the request, including retries and the stream. No limit when absent or 0s.
     pub(crate) request: Option<GatewayDuration>,
-    /// One attempt at one backend; none when absent or 0s.
+    /// The max wait for one backend to respond; 0s disables it. Default: 10m, unless `request` is set.
     pub(crate) backend_request: Option<GatewayDuration>,
 }
 

@@ -172,6 +172,8 @@ pub struct Trying {
     pub retries: Option<u32>,
     /// Statuses of answers that are tried again, beside those that always are.
     pub statuses: Box<[u16]>,
+    /// How long a stream waits for response headers before it goes to a fallback. None if the rule has explicit timeouts.
+    pub headers_timeout: Option<Duration>,
 }
 
 /// One backend that a rule may call, and how.

@@ -223,10 +223,9 @@ fn matching(pattern: &str) -> String {
     format!("{{type: RegularExpression, name: x-ai-eg-model, value: \"{pattern}\"}}")
 }
 
-/// The first backend is asked first; the next ones when it fails. Long answers are normal: 10 minutes in all.
+/// The first backend is asked first; the next ones when it fails.
 fn rule(header: &str, backends: &[&str]) -> String {
-    let mut text =
-        format!("  - matches: [{{headers: [{header}]}}]\n    timeouts: {{request: 10m}}\n    backendRefs:\n");
+    let mut text = format!("  - matches: [{{headers: [{header}]}}]\n    backendRefs:\n");
     for (priority, name) in backends.iter().enumerate() {
         writeln!(text, "    - {{name: {name}, priority: {priority}}}")
             .expect("writing to a string cannot fail");

@@ -1,0 +1,39 @@
+//! The timeouts of an AIGatewayRoute's rule: its own, then its policy's, then defaults that suit language models.
+
+use std::time::Duration;
+
+use super::rules::bound;
+use super::trying::Patience;
+use crate::resources::{GatewayDuration, RouteRule};
+
+/// How long a backend may be silent. It equals `DEFAULT_TIMEOUT` in the Python SDKs of OpenAI and Anthropic.
+const SILENCE: Duration = Duration::from_mins(10);
+/// How long a request that needs no reasoning first waits for response headers while a fallback is available.
+const HEADERS: Duration = Duration::from_mins(1);
+
+/// None is no limit.
+pub(super) struct ModelTimeouts {
+    pub(super) request: Option<Duration>,
+    pub(super) attempt: Option<Duration>,
+    pub(super) idle: Option<Duration>,
+    pub(super) headers: Option<Duration>,
+}
+
+/// A default never ends a request earlier than an explicit timeout would.
+pub(super) fn resolve(rule: &RouteRule, policy: &Patience) -> ModelTimeouts {
+    let own = rule.timeouts.as_ref();
+    let request = own.and_then(|own| own.request.as_ref()).or(policy.request.as_ref());
+    let own_attempt = own.and_then(|own| own.backend_request.as_ref());
+    let attempt = own_attempt.filter(|own| bound(own).is_some()).or(policy.attempt.as_ref()).or(own_attempt);
+    let idle = rule.stream_idle_timeout.as_ref().or(policy.idle.as_ref());
+
+    let mut explicit = attempt.into_iter().chain(idle);
+    let longest = explicit.try_fold(SILENCE, |longest, one| Some(longest.max(bound(one)?)));
+    let or_default = |set: Option<&GatewayDuration>| set.map_or(longest.filter(|_| request.is_none()), bound);
+    ModelTimeouts {
+        request: request.and_then(bound),
+        attempt: or_default(attempt),
+        idle: or_default(idle),
+        headers: request.or(attempt).or(idle).is_none().then_some(HEADERS),
+    }
+}
