@@ -179,7 +179,7 @@ pub struct ApiError {
 impl ApiError {
     /// What an error event inside a stream says, in whatever of the usual shapes: `error`, `response.error`, or the
     /// event itself holds type, code and message.
-    pub(crate) fn of_event(data: &[u8]) -> Self {
+    pub fn of_event(data: &[u8]) -> Self {
         let event: Value = serde_json::from_slice(data).unwrap_or_default();
         let error = [&event["error"], &event["response"]["error"]].into_iter().find(|error| !error.is_null());
         let error = error.unwrap_or(&event);

@@ -33,6 +33,8 @@ pub struct Seen {
     pub output_bytes: u64,
     /// Events that carried some.
     pub output_events: u64,
+    /// The first output was of a kind that `output_events` does not count: audio, an image, or a tool call.
+    pub has_other_output: bool,
     /// The provider has said why it ended: only figures and the stream's end may follow.
     pub written: bool,
     /// The protocol's terminal event, or a whole unstreamed body, was seen.
@@ -44,6 +46,11 @@ pub struct Seen {
 }
 
 impl Seen {
+    /// Whether the stream has carried more than its opening events and keep-alives.
+    pub const fn has_output(&self) -> bool {
+        self.output_events > 0 || self.has_other_output
+    }
+
     /// An event, or a whole body, carried `bytes` of output.
     pub(crate) fn count(&mut self, bytes: u64) {
         self.output_bytes += bytes;

@@ -2,6 +2,7 @@
 
 mod additions;
 mod billing_line;
+mod client_stream;
 mod counting;
 mod estimate;
 mod foreign;
@@ -18,12 +19,13 @@ mod turn_order;
 pub use crate::providers::Project;
 pub use crate::seen::Seen;
 pub use additions::Additions;
+pub use client_stream::ClientStream;
 pub use estimate::{cannot_count, estimate};
 pub use parts::{join, parts};
 pub use prepare::{
     Has, Target, UpstreamRequest, belongs_to, can_be_gathered, own_cap, prepare, without_betas,
 };
-pub use refusal::meant;
+pub use refusal::{exceeds_context, meant};
 pub use reply::{Mode, Replies, Reply};
 
 #[cfg(test)]

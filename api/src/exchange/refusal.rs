@@ -18,9 +18,10 @@ const CONTEXT_OVERFLOW: &str = "context_length_exceeded";
 const PROMPT_TOO_LONG: &str = "prompt is too long";
 
 /// The same in the words of all upstreams, who name no code for it.
-const OVERFLOWS: [&str; 12] = [
+const OVERFLOWS: [&str; 13] = [
     PROMPT_TOO_LONG,
     "exceed context limit",
+    "exceeds the context window",             // OpenAI Responses
     "exceeds the maximum number of tokens",   // Gemini
     "Input is too long for requested model",  // Bedrock
     "maximum context length",                 // vLLM, DeepSeek, Mistral
@@ -45,6 +46,11 @@ pub fn meant(status: StatusCode, body: &[u8]) -> StatusCode {
     let of_key = || OF_KEYS.iter().find(|(words, _)| memmem::find(body, words).is_some());
     let of_key = if status == StatusCode::BAD_REQUEST { of_key() } else { None };
     of_key.map_or(status, |(_, meant)| *meant)
+}
+
+/// Whether an error body, message or code says that the prompt exceeds the model's context window.
+pub fn exceeds_context(error: &[u8]) -> bool {
+    OVERFLOWS.iter().chain([&CONTEXT_OVERFLOW]).any(|words| memmem::find(error, words.as_bytes()).is_some())
 }
 
 /// Who speaks, and to whom.

@@ -1,18 +1,20 @@
 //! How one answer is read while it passes, and how it ends in every case.
 
+mod collected;
+
 use std::sync::Arc;
 
 use bytes::Bytes;
 use http::{HeaderMap, StatusCode};
 
-use super::counting::envelope;
+use super::client_stream::ClientStream;
 use super::kept::Kept;
 use super::refusal::{self, Between};
 use super::translation::TranslatedStream;
 use crate::bound::media::Likely;
-use crate::canonical::{Block, Echo, Usage};
+use crate::canonical::{Echo, Usage};
 use crate::dialects::EncoderOptions;
-use crate::dialects::embeddings::{self, Encoding};
+use crate::dialects::embeddings::Encoding;
 use crate::endpoint::Endpoint;
 use crate::error::{ApiError, Malformed};
 use crate::framing::Framing;
@@ -270,9 +272,14 @@ impl Reply {
         match self.mode() {
             Mode::Pass | Mode::Collect => None,
             Mode::Gather => Some("application/json"),
-            Mode::Stream if self.list.is_some() => Some("application/json"),
-            Mode::Stream => Some("text/event-stream"),
+            Mode::Stream => self.client_stream().map(ClientStream::content_type),
         }
+    }
+
+    /// The format of the client's stream. None unless the response is streamed.
+    pub fn client_stream(&self) -> Option<ClientStream> {
+        let stream = ClientStream { wire: self.replies.client, as_list: self.replies.as_list };
+        (self.mode() == Mode::Stream).then_some(stream)
     }
 
     /// Takes a chunk cut anywhere; pushes what the client should get now. A malformed upstream stream is an Err: call
@@ -431,59 +438,6 @@ impl Reply {
             Body::Stream(stream) => out.push(stream.watch().landing(usage, &self.seen)),
             Body::Translate(stream) => out.push(stream.land(usage)),
         }
-    }
-}
-
-impl Replies {
-    /// The whole answer `body` in the client's format.
-    fn translate(&self, body: &[u8], seen: &mut Seen) -> Result<Bytes, Malformed> {
-        if let Some(codec) = self.upstream.embeddings() {
-            return self.vectors(codec, body, seen);
-        }
-        if let (Some(from), Some(to)) = (envelope(self.upstream), envelope(self.client)) {
-            let expected = "the upstream's answer to a request that counts tokens holds no number";
-            let tokens = from.read(body).ok_or_else(|| Malformed::new(expected))?;
-            seen.complete = true;
-            return Ok(Bytes::from((to.write)(tokens).to_string()));
-        }
-        let (Some(from), Some(to)) = (self.upstream.codec(), self.client.codec()) else {
-            return Err(Malformed::new("the upstream answered in a format that can't be translated"));
-        };
-        let mut reply = (from.decode_reply)(body)?;
-        if reply.created_s == 0 {
-            reply.created_s = self.now_s;
-        }
-        if reply.id.is_empty() {
-            reply.id.clone_from(&self.id);
-        }
-        if reply.model.is_empty() {
-            reply.model.clone_from(&self.model);
-        }
-        for block in &mut reply.blocks {
-            if let Block::ToolCall { name, .. } = block {
-                self.echo.call_by_own_name(name);
-            }
-        }
-        whole::note(self.upstream, body, seen)?;
-        Ok(Bytes::from((to.encode_reply)(&reply, &self.echo)))
-    }
-}
-
-impl Replies {
-    /// An answer that was put together, in the client's format.
-    fn gathered(&self, body: Bytes) -> Result<Bytes, Malformed> {
-        // It was counted while it came.
-        if self.client == self.upstream { Ok(body) } else { self.translate(&body, &mut Seen::default()) }
-    }
-
-    /// The same for embeddings.
-    fn vectors(&self, codec: &embeddings::Codec, body: &[u8], seen: &mut Seen) -> Result<Bytes, Malformed> {
-        let mut reply = (codec.decode_reply)(body)?;
-        reply.input_tokens = reply.input_tokens.or(self.input_tokens);
-        let usage = |input| Usage { input, total: input, ..Usage::default() };
-        seen.usage = reply.input_tokens.map(usage);
-        seen.complete = true;
-        embeddings::openai::encode_reply(&reply, self.encoding, &self.model).map(Bytes::from)
     }
 }
 

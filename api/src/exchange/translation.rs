@@ -186,8 +186,8 @@ fn note(event: &Event, seen: &mut Seen) {
         Event::Ended => seen.complete = true,
         Event::Failed { message, kind } => seen.fail(|| ApiError::of_kind(*kind, message.clone())),
         // Base64 is not text: the tokens of an image are in the usage.
-        Event::Image(_)
-        | Event::Signature(_)
+        Event::Image(_) => seen.has_other_output = true,
+        Event::Signature(_)
         | Event::RedactedThinking { .. }
         | Event::Chosen(_)
         | Event::ToolCallStarted { .. } => {}

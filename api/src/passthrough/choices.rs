@@ -96,6 +96,7 @@ impl Watch for WatchChoices {
         self.started |= chunk.choices.started;
         self.finished |= chunk.choices.finished;
         seen.written = self.all_finished();
+        seen.has_other_output |= chunk.choices.has_audio;
         let bears_usage = chunk.bears_usage();
         let fate = match self.usage_chunk {
             UsageChunk::Hidden if bears_usage && chunk.choices.is_empty_list && !chunk.error.0 => Fate::Hide,
@@ -184,6 +185,7 @@ impl Chunk<'_> {
 #[derive(Default)]
 struct Choices {
     is_empty_list: bool,
+    has_audio: bool,
     output_bytes: u64,
     started: u128,
     finished: u128,
@@ -212,6 +214,7 @@ struct Said {
     reasoning_content: TextBytes,
     tool_calls: ToolCalls,
     function_call: Option<Call>,
+    audio: Present,
 }
 
 #[derive(Default, Deserialize)]
@@ -279,6 +282,7 @@ impl<'de> Visitor<'de> for ChoicesVisitor {
             let bit = 1_u128 << choice.index.0.unwrap_or(0).min(u64::from(u128::BITS - 1));
             choices.is_empty_list = false;
             choices.started |= bit;
+            choices.has_audio |= choice.delta.as_ref().is_some_and(|delta| delta.audio.0);
             if choice.finish_reason.0 {
                 choices.finished |= bit;
             }

@@ -45,6 +45,7 @@ impl Watch for WatchGenerated {
         for candidate in chunk.candidates.iter().flatten() {
             let bit = 1_u128.checked_shl(candidate.index()).unwrap_or(0);
             self.begun |= bit;
+            seen.has_other_output |= candidate.parts().any(|part| part.inline_data.0);
             self.finished |= if candidate.finish_reason.0 { bit } else { 0 };
         }
         let declined = chunk.prompt_feedback.as_ref().is_some_and(|feedback| feedback.block_reason.0);
@@ -128,6 +129,7 @@ struct Part {
     /// Without its punctuation, since arguments are JSON here.
     function_call: Option<Call>,
     executable_code: TextBytes,
+    inline_data: Present,
 }
 
 #[derive(Default, Deserialize)]
@@ -149,8 +151,11 @@ impl Candidate {
     }
 
     fn output_bytes(&self) -> u64 {
-        let parts = self.content.iter().flat_map(|content| &content.parts).flatten();
-        parts.map(Part::output_bytes).sum()
+        self.parts().map(Part::output_bytes).sum()
+    }
+
+    fn parts(&self) -> impl Iterator<Item = &Part> {
+        self.content.iter().flat_map(|content| &content.parts).flatten()
     }
 }
 

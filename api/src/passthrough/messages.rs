@@ -5,7 +5,7 @@ use serde::Deserialize;
 use serde_json::json;
 
 use super::tokens::{self, AnthropicTokens};
-use super::{Fate, Watch, written};
+use super::{Fate, Typed, Watch, written};
 use crate::borrowed::{Count, Text, TextBytes};
 use crate::canonical::Usage;
 use crate::endpoint::Dialect;
@@ -34,7 +34,11 @@ impl Watch for WatchMessages {
         }
         match &*step.r#type {
             "content_block_delta" => seen.count(step.delta.unwrap_or_default().output_bytes()),
-            "content_block_start" => self.open_block = Some(step.index.0.unwrap_or(0)),
+            "content_block_start" => {
+                self.open_block = Some(step.index.0.unwrap_or(0));
+                seen.has_other_output |= !seen.has_output()
+                    && step.content_block.is_some_and(|block| block.r#type.ends_with("tool_use"));
+            }
             "content_block_stop" => self.open_block = None,
             "message_start" => {
                 let message = step.message.unwrap_or_default();
@@ -97,6 +101,8 @@ struct Step<'a> {
     #[serde(default)]
     index: Count,
     delta: Option<Delta>,
+    #[serde(borrow)]
+    content_block: Option<Typed<'a>>,
     #[serde(borrow)]
     message: Option<Message<'a>>,
     usage: Option<AnthropicTokens>,

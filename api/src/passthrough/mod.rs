@@ -10,6 +10,7 @@
 
 use bytes::Bytes;
 
+use crate::borrowed::Text;
 use crate::canonical::Usage;
 use crate::error::{ApiError, Malformed};
 use crate::framing::sse::{Event, Splitter};
@@ -56,6 +57,13 @@ pub(crate) trait Watch {
 
     /// The events that end the answer as cut at its length.
     fn landing(&self, usage: &Usage, seen: &Seen) -> Bytes;
+}
+
+/// An object of which only the type is read.
+#[derive(serde::Deserialize)]
+struct Typed<'a> {
+    #[serde(borrow, default)]
+    r#type: Text<'a>,
 }
 
 /// One stream on its way through.

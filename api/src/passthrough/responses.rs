@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::output::Output;
 use super::tokens::{self, OpenAiTokens};
-use super::{Fate, Watch, written};
+use super::{Fate, Typed, Watch, written};
 use crate::borrowed::{Count, Present, Text, TextBytes};
 use crate::canonical::Usage;
 use crate::edit::Draft;
@@ -40,6 +40,9 @@ impl Watch for WatchResponses {
         };
         self.next_sequence = step.sequence_number.0.unwrap_or(self.next_sequence).saturating_add(1);
         seen.count(step.output_bytes());
+        if !seen.has_output() {
+            seen.has_other_output = step.has_other_output();
+        }
         if step.item.is_some() || step.response.is_some() {
             searches::note(Wire::Responses, &event.data, seen);
         }
@@ -125,6 +128,13 @@ struct Step<'a> {
 }
 
 impl Step<'_> {
+    /// Messages and reasoning items open empty; any other item is a call, which may have side effects.
+    fn has_other_output(&self) -> bool {
+        let item = self.item.and_then(|item| serde_json::from_str::<Typed<'_>>(item.get()).ok());
+        &*self.r#type == "response.audio.delta"
+            || item.is_some_and(|item| !matches!(&*item.r#type, "message" | "reasoning"))
+    }
+
     /// Sound comes as text too, but is no text.
     fn output_bytes(&self) -> u64 {
         if self.r#type.ends_with(".delta") && &*self.r#type != "response.audio.delta" {

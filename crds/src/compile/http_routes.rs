@@ -160,6 +160,7 @@ fn candidate(
     let candidate = Candidate {
         backend: http.backend(name, |name| backend(name, site)),
         model_override: None,
+        is_context_fallback: false,
         weight: *weight,
         priority: 0,
         headers: HeaderEdits::default(),

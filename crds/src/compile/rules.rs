@@ -205,8 +205,12 @@ fn candidates(
             problems,
         ));
     }
+    if !references.is_empty() && references.iter().all(|one| one.context_window_fallback == Some(true)) {
+        let expected = "at least one backend without contextWindowFallback";
+        problems.push(route.loaded.problem(&format!("{path}.backendRefs"), "", expected));
+    }
     // Stable: within one priority the order of the manifest stays.
-    candidates.sort_by_key(|candidate: &Candidate| candidate.priority);
+    candidates.sort_by_key(|candidate: &Candidate| (candidate.is_context_fallback, candidate.priority));
     candidates
 }
 
@@ -227,6 +231,7 @@ fn candidate(
         body_mutation,
         weight,
         priority,
+        context_window_fallback,
     } = reference;
     let loaded = route.loaded;
     let own = loaded.name.namespace.as_str();
@@ -264,6 +269,7 @@ fn candidate(
             .filter(|model| !model.is_empty())
             .map(|model| ModelOverride::new(model, conditions)),
         weight: *weight,
+        is_context_fallback: context_window_fallback.unwrap_or(false),
         priority: priority.unwrap_or(if usable.fallback { FALLBACK_PRIORITY } else { 0 }),
         headers,
         body,

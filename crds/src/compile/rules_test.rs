@@ -126,3 +126,9 @@ fn default_timeouts_never_shorten_explicit_ones() {
         );
     }
 }
+
+#[test]
+fn a_context_window_fallback_needs_an_ordinary_backend() {
+    let (_, problems) = compiled(&["{backendRefs: [{name: b, contextWindowFallback: true}]}"]);
+    assert_eq!(problems[0].field, "spec.rules[0].backendRefs");
+}

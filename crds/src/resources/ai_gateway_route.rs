@@ -146,6 +146,8 @@ pub(crate) struct BackendRef {
     /// Lower numbers are tried first; 0 when absent, unless the Backend is a fallback.
     #[schemars(range(min = 0, max = 4_294_967_295_u32))]
     pub(crate) priority: Option<u32>,
+    /// Use this backend only after another one has rejected the prompt as too long for its context window.
+    pub(crate) context_window_fallback: Option<bool>,
 }
 
 /// Bounds on time.

@@ -228,10 +228,14 @@ fn shown(bound: Option<Duration>) -> String {
 }
 
 fn write_candidate(f: &mut fmt::Formatter<'_>, candidate: &Candidate) -> fmt::Result {
-    let Candidate { backend, model_override, weight, priority, headers, body } = candidate;
+    let Candidate { backend, model_override, weight, priority, is_context_fallback, headers, body } =
+        candidate;
     write!(f, "  priority {priority} weight {weight}: {}", backend.name)?;
     if let Some(model) = model_override {
         write!(f, " as {model}")?;
+    }
+    if *is_context_fallback {
+        write!(f, ", context window fallback")?;
     }
     let HeaderEdits { set, remove } = headers;
     for (name, value) in set {

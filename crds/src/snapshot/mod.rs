@@ -187,6 +187,8 @@ pub struct Candidate {
     pub weight: u32,
     /// Lower numbers are tried first.
     pub priority: u32,
+    /// It serves only prompts that exceed the context window of another candidate.
+    pub is_context_fallback: bool,
     /// Changes to the request's headers.
     pub headers: HeaderEdits,
     /// Changes to the request's body.

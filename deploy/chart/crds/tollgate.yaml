@@ -125,7 +125,7 @@ spec:
                 - message: only Gateway is a parent
                   rule: "self.all(parent, parent.kind == 'Gateway')"
               rules:
-                description: "The rules; the most specific match wins, not the first."
+                description: "The rules. The most specific name in `models` wins; among `matches`, the one with the most headers, then the first."
                 items:
                   description: "One rule: what it matches and whom it asks."
                   properties:
@@ -167,6 +167,9 @@ spec:
                                 - path
                                 x-kubernetes-list-type: map
                             type: object
+                          contextWindowFallback:
+                            description: Use this backend only after another one has rejected the prompt as too long for its context window.
+                            type: boolean
                           group:
                             description: "Group of an InferencePool; absent for an AIServiceBackend."
                             maxLength: 253
@@ -218,7 +221,7 @@ spec:
                             pattern: "^[a-zA-Z]([-a-zA-Z0-9]*[a-zA-Z0-9])?$"
                             type: string
                           modelNameOverride:
-                            description: The model to ask this backend for.
+                            description: "The model to ask this backend for. A `*` stands for the text that the rule's wildcard matched."
                             type: string
                           name:
                             description: Name of the AIServiceBackend or InferencePool.
@@ -319,18 +322,18 @@ spec:
                       - message: "the name must not be route-not-found, which is reserved"
                         rule: "self != 'route-not-found'"
                     streamIdleTimeout:
-                      description: "Longest silence of the upstream; none when absent."
+                      description: "The max time without data from the backend; 0s disables it. Default: 10m, unless `timeouts.request` is set."
                       pattern: "^([0-9]{1,5}(h|m|s|ms)){1,4}$"
                       type: string
                     timeouts:
                       description: Bounds on time.
                       properties:
                         backendRequest:
-                          description: "One attempt at one backend; none when absent or 0s."
+                          description: "The max wait for one backend to respond; 0s disables it. Default: 10m, unless `request` is set."
                           pattern: "^([0-9]{1,5}(h|m|s|ms)){1,4}$"
                           type: string
                         request:
-                          description: "The whole exchange, the stream included; 60s when absent, none when 0s."
+                          description: "The max duration of the request, including retries and the stream. No limit when absent or 0s."
                           pattern: "^([0-9]{1,5}(h|m|s|ms)){1,4}$"
                           type: string
                       type: object
@@ -513,7 +516,7 @@ spec:
                 - message: only Gateway is a parent
                   rule: "self.all(parent, parent.kind == 'Gateway')"
               rules:
-                description: "The rules; the most specific match wins, not the first."
+                description: "The rules. The most specific name in `models` wins; among `matches`, the one with the most headers, then the first."
                 items:
                   description: "One rule: what it matches and whom it asks."
                   properties:
@@ -555,6 +558,9 @@ spec:
                                 - path
                                 x-kubernetes-list-type: map
                             type: object
+                          contextWindowFallback:
+                            description: Use this backend only after another one has rejected the prompt as too long for its context window.
+                            type: boolean
                           group:
                             description: "Group of an InferencePool; absent for an AIServiceBackend."
                             maxLength: 253
@@ -606,7 +612,7 @@ spec:
                             pattern: "^[a-zA-Z]([-a-zA-Z0-9]*[a-zA-Z0-9])?$"
                             type: string
                           modelNameOverride:
-                            description: The model to ask this backend for.
+                            description: "The model to ask this backend for. A `*` stands for the text that the rule's wildcard matched."
                             type: string
                           name:
                             description: Name of the AIServiceBackend or InferencePool.
@@ -707,18 +713,18 @@ spec:
                       - message: "the name must not be route-not-found, which is reserved"
                         rule: "self != 'route-not-found'"
                     streamIdleTimeout:
-                      description: "Longest silence of the upstream; none when absent."
+                      description: "The max time without data from the backend; 0s disables it. Default: 10m, unless `timeouts.request` is set."
                       pattern: "^([0-9]{1,5}(h|m|s|ms)){1,4}$"
                       type: string
                     timeouts:
                       description: Bounds on time.
                       properties:
                         backendRequest:
-                          description: "One attempt at one backend; none when absent or 0s."
+                          description: "The max wait for one backend to respond; 0s disables it. Default: 10m, unless `request` is set."
                           pattern: "^([0-9]{1,5}(h|m|s|ms)){1,4}$"
                           type: string
                         request:
-                          description: "The whole exchange, the stream included; 60s when absent, none when 0s."
+                          description: "The max duration of the request, including retries and the stream. No limit when absent or 0s."
                           pattern: "^([0-9]{1,5}(h|m|s|ms)){1,4}$"
                           type: string
                       type: object

@@ -119,8 +119,9 @@ fn follow(admin: &Admin, (call, headers): (&Call, &HeaderMap), told: &mut Value)
     });
     let backends: Vec<Value> = backends.collect();
     told["backends"] = json!(backends);
+    let mut ordinary = backends.iter().filter(|one| one["context_window_fallback"] == false);
     let decides =
-        backends.iter().find(|one| one["unpaid"].is_null() || one["then"] == "Refuse").or(backends.first());
+        ordinary.find(|one| one["unpaid"].is_null() || one["then"] == "Refuse").or(backends.first());
     let decides = decides.ok_or("the route has no usable backend")?;
     decides["unpaid"].as_str().map_or(Ok(()), |why| Err(why.to_owned()))
 }
@@ -196,6 +197,7 @@ fn backend(cluster: &Cluster, snapshot: &Snapshot, facts: &RequestFacts<'_>) -> 
     json!({
         "backend": candidate.backend.name.to_string(), "served_model": facts.upstream_model(),
         "priority": candidate.priority, "weight": candidate.weight, "priced": price.is_some(),
+        "context_window_fallback": candidate.is_context_fallback,
         "budgets": budgets, "unpaid": unpaid, "then": then,
     })
 }

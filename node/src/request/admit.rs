@@ -11,7 +11,7 @@ use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
 use http::HeaderMap;
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 use tollgate_api::endpoint::{Dialect, Schema};
 use tollgate_api::exchange::Seen;
 use tollgate_api::terms::Terms;
@@ -31,7 +31,7 @@ use super::forward::Tried;
 use super::grow::Funds;
 use super::held::Held;
 use super::hold::{No, Others, hold, is_paid_by};
-use super::meter::Counted;
+use super::meter::{self, Counted};
 use super::refusal::Refusal;
 use super::route::Plan;
 use super::trail::{Scarce, Trail};
@@ -47,9 +47,11 @@ pub(crate) struct Admission {
     held: Option<Held>,
     /// What it was admitted for.
     pub(crate) candidate: usize,
-    /// Candidates that budgets did not pay for.
+    /// Candidates that budgets did not pay for, and context window fallbacks.
     pub(crate) passed_over: Tried,
     work: Work,
+    /// The usage that the current attempt reported before any output.
+    reported: Option<Box<Counted>>,
     rule: Arc<Rule>,
     /// What its client asks to be billed by.
     terms: Terms,
@@ -84,7 +86,7 @@ pub(crate) async fn reserve(
 ) -> Result<Admission, Refusal> {
     let slot = gateway.slots.reserve(Need::default());
     let slot = slot.map_err(|tollgate_ratelimit::Refused::Busy { limit }| Refusal::Busy { limit })?;
-    let mut passed_over: Tried = smallvec![false; plan.rule.candidates.len()];
+    let mut passed_over: Tried = plan.rule.candidates.iter().map(|one| one.is_context_fallback).collect();
     let mut last: Option<(usize, No)> = None;
     let admission = |held, candidate, passed_over| Admission {
         _slot: slot,
@@ -92,6 +94,7 @@ pub(crate) async fn reserve(
         candidate,
         passed_over,
         work: Work::Nothing,
+        reported: None,
         rule: Arc::clone(&plan.rule),
         terms: plan.terms,
         member: Arc::clone(&gateway.member),
@@ -172,6 +175,12 @@ impl Admission {
     /// An attempt begins.
     pub(crate) fn sent(&mut self) {
         self.work = Work::Begun { at: Instant::now(), ended: None };
+        self.reported = None;
+    }
+
+    /// Keeps the usage in a stream's opening events, in case the attempt fails or the client leaves before any output.
+    pub(crate) fn reported(&mut self, seen: &Seen) {
+        self.reported = seen.usage.map(|_| Box::new(meter::count(seen, self.request_bytes)));
     }
 
     /// It ended without an answer.
@@ -285,7 +294,8 @@ impl Admission {
             Work::Begun { at, ended } => {
                 let Some(held) = &self.held else { return };
                 let for_how_long = ended.unwrap_or_else(Instant::now).saturating_duration_since(at);
-                let counted = held.worked(for_how_long, self.request_bytes);
+                let estimate = || held.worked(for_how_long, self.request_bytes);
+                let counted = self.reported.take().map_or_else(estimate, |reported| *reported);
                 self.book(&counted, last);
             }
         }

@@ -1,11 +1,13 @@
 //! forward: send it, and go on to the next candidate until somebody answers or nobody is left. All of this happens
-//! before the client has seen a byte, so nothing that goes wrong here needs to be undone.
+//! before the client has seen any output, so nothing that goes wrong here needs to be undone.
 
 mod counting;
 mod distrust;
+mod failover;
 mod gather;
 mod health;
 mod hear;
+mod opening;
 mod parts;
 mod prove;
 
@@ -16,14 +18,14 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use http::{HeaderMap, Method, Request, Response, StatusCode};
 use hyper::body::Incoming as IncomingBody;
-use smallvec::SmallVec;
+use tollgate_api::endpoint::Endpoint as ApiEndpoint;
 use tollgate_api::exchange::{self, Additions, Has, Mode, Replies, Reply as Reading, Seen};
-use tollgate_crds::{Candidate, Rule};
+use tollgate_crds::Candidate;
 use tollgate_ratelimit::price::Aside;
 use tollgate_ratelimit::{Certainty, Usage};
 use tollgate_upstream::answer::Answer;
 use tollgate_upstream::body::UpstreamBody;
-use tollgate_upstream::choice::{self, Readiness, Standing};
+use tollgate_upstream::breaker::Breaker;
 use tollgate_upstream::keys::InUse;
 use tollgate_upstream::ways::{Letter, NoWay, Seated, Ways};
 use tollgate_upstream::{Endpoint, Place, Upstream};
@@ -36,18 +38,13 @@ use super::route::Plan;
 use super::trail::{self, Scarce, Trail};
 use super::translate::{self, Manner, Outgoing, Prepared};
 use crate::gateway::Gateway;
+pub(crate) use failover::{Failover, Tried, choose};
 use prove::{Call, Proof};
 
-/// The first attempt and three more: beyond that a client waits longer than it wants to.
-const MOST_ATTEMPTS: u32 = 4;
-/// Beside that, a backend whose key is turned away is asked with another one; with so many at most.
+/// A backend whose key is turned away is asked with another one; with so many at most.
 const MOST_KEYS: u32 = 8;
 /// Fields that an upstream may refuse one after the other.
 const MOST_UNWANTED: u32 = 3;
-/// More candidates than most rules have; past it, memory is allocated.
-const FEW: usize = 8;
-/// Before the only backend is tried a second time; drawn between half of this and all of it.
-const SECOND_TRY_PAUSE: Duration = Duration::from_millis(200);
 /// An answer that must be whole before it can be translated.
 const COLLECT_LIMIT: usize = 64 * 1024 * 1024;
 
@@ -64,15 +61,16 @@ pub(crate) struct Reply {
     /// The budget that ended it, where it was put together from pieces.
     pub(crate) cut_by: Option<Scarce>,
     /// What it keeps from others until it has ended.
-    pub(crate) _taken: Taken,
+    taken: Option<Taken>,
 }
 
 /// A seat in a pool, a connection's part, and the key that it was asked with.
-#[derive(Default)]
-pub(crate) struct Taken {
+struct Taken {
     _seated: Seated,
-    _place: Option<Place>,
-    _key: Option<InUse>,
+    _place: Place,
+    key: Option<InUse>,
+    /// Of the address that responds.
+    breaker: Arc<Breaker>,
 }
 
 /// What is left to be read.
@@ -101,6 +99,8 @@ struct Failed {
     unwanted: Additions,
     /// Another backend, or the same one a moment later, may do better.
     again: Again,
+    /// The stream that ended with this error. The client gets it unchanged if there is no further attempt.
+    stream: Option<Box<Reply>>,
 }
 
 /// What an upstream did for an attempt that failed.
@@ -118,6 +118,8 @@ enum Did {
 enum Again {
     /// The request itself is at fault.
     Never,
+    /// At a context window fallback: the prompt is too long for this model.
+    WithLargerContext,
     /// Here at once, with another key.
     WithAnotherKey,
     /// Elsewhere only: this one is busy, or had its time.
@@ -126,90 +128,72 @@ enum Again {
     Anywhere,
 }
 
-/// For each candidate of a rule, whether it is out of question.
-pub(crate) type Tried = SmallVec<[bool; FEW]>;
-
-/// Tries candidates in the plan's order until one answers.
-pub(crate) async fn first_byte(
-    gateway: &Gateway,
-    plan: &Plan,
-    accepted: &Accepted,
+/// Tries candidates in the plan's order until one responds: with its first output, if the response is a stream.
+pub(crate) async fn first_output(
+    mut failover: Failover<'_>,
     admission: &mut Admission,
     trail: &mut Trail,
 ) -> Result<Reply, Refusal> {
+    let Failover { gateway, plan, accepted, .. } = failover;
     gateway.retries.earn();
-    let deadline = plan.rule.request_timeout.map(|timeout| trail.started + timeout);
-    let mut tried = admission.passed_over.clone();
-    let mut last: Option<Failed> = None;
-    for attempt in 0..most_attempts(&plan.rule) {
-        let again = last.as_ref().map(|failed| failed.again);
-        if again == Some(Again::Never) {
-            break;
-        }
-        // Nobody else is left: the one that there is gets a second chance.
-        let second_try = attempt == 1 && again == Some(Again::Anywhere);
-        let other = if attempt == 0 {
-            Some(admission.candidate)
-        } else {
-            choose(gateway, plan, &accepted.peek.model, &tried)
+    let mut index = admission.candidate;
+    loop {
+        failover.begin(index);
+        let mut failed = match admission.move_to(gateway, plan, accepted, index).await {
+            Ok(()) => match attempt(&failover, index, admission, trail).await {
+                Ok(reply) => return Ok(reply),
+                Err(failed) => failed,
+            },
+            Err(refusal) => Failed::with(refusal, Again::Elsewhere),
         };
-        let Some(index) = other.or(second_try.then_some(trail.candidate)) else {
-            break;
-        };
-        if other.is_none() {
-            // Going on to another backend burdens nobody twice and is not paid for; this does.
-            if !gateway.retries.spend() {
-                break;
-            }
-            pause().await;
+        let next = failover.next(index, failed.again);
+        if let (None, Some(stream)) = (next, failed.stream.take()) {
+            return Ok(*stream);
         }
-        tried[index] = true;
-        if let Err(refusal) = admission.move_to(gateway, plan, accepted, index).await {
-            trail.set_back(index, &refusal);
-            last = Some(Failed::with(refusal, Again::Elsewhere));
-            continue;
+        if let Some(spent) = &failed.spent {
+            let counted = Counted { usage: **spent, aside: Aside::default(), certainty: Certainty::Reported };
+            admission.settle(counted, &Seen::default());
         }
-        trail.attempt(&plan.rule, index, accepted);
-        let (request_id, answered_as) = (trail.request_id(), OnceLock::new());
-        let further_keys = AtomicU32::new(0);
-        let model = &plan.rule.candidates[index].model(&accepted.peek.model);
-        let one = Attempt {
-            gateway,
-            plan,
-            accepted,
-            index,
-            model,
-            deadline,
-            request_id,
-            answered_as,
-            further_keys,
-        };
-        admission.sent();
-        let answered = match one.carry_out(admission.manner()).await {
-            Ok(reply) if reply.reading.mode() == Mode::Gather => one.gather(reply, admission).await,
-            answered => answered,
-        };
-        let Attempt { answered_as, further_keys, .. } = one;
-        trail.attempts += further_keys.into_inner();
-        trail.upstream_request_id = answered_as.into_inner();
-        match answered {
-            Ok(reply) => return Ok(reply),
-            Err(failed) => {
-                if let Some(spent) = &failed.spent {
-                    let (usage, aside) = (**spent, Aside::default());
-                    let counted = Counted { usage, aside, certainty: Certainty::Reported };
-                    admission.settle(counted, &Seen::default());
-                }
-                trail.set_back(index, &failed.refusal);
-                admission.failed(failed.did.into());
-                last = Some(failed);
-            }
+        trail.set_back(index, &failed.refusal);
+        admission.failed(failed.did.into());
+        let next = next.ok_or(failed.refusal)?;
+        if next == index && failed.again == Again::Anywhere {
+            failover::backoff().await;
         }
+        index = next;
     }
-    Err(match last {
-        Some(failed) => failed.refusal,
-        None => Refusal::NoBackend { route: plan.rule.route.to_string() },
-    })
+}
+
+async fn attempt(
+    failover: &Failover<'_>,
+    index: usize,
+    admission: &mut Admission,
+    trail: &mut Trail,
+) -> Result<Reply, Failed> {
+    let Failover { gateway, plan, accepted, .. } = *failover;
+    trail.attempt(&plan.rule, index, accepted);
+    let one = Attempt {
+        gateway,
+        plan,
+        accepted,
+        failover,
+        index,
+        model: &plan.rule.candidates[index].model(&accepted.peek.model),
+        deadline: plan.rule.request_timeout.map(|timeout| trail.started + timeout),
+        request_id: trail.request_id(),
+        answered_as: OnceLock::new(),
+        further_keys: AtomicU32::new(0),
+    };
+    admission.sent();
+    let answered = match one.carry_out(admission.manner()).await {
+        Ok(reply) if reply.reading.mode() == Mode::Gather => one.gather(reply, admission).await,
+        Ok(reply) if reply.reading.mode() == Mode::Stream => one.await_output(reply, admission).await,
+        answered => answered,
+    };
+    let Attempt { answered_as, further_keys, .. } = one;
+    trail.attempts += further_keys.into_inner();
+    trail.upstream_request_id = answered_as.into_inner();
+    answered
 }
 
 impl From<Did> for Work {
@@ -222,44 +206,12 @@ impl From<Did> for Work {
     }
 }
 
-/// The candidate that is next, if any is left.
-pub(crate) fn choose(gateway: &Gateway, plan: &Plan, model: &str, tried: &[bool]) -> Option<usize> {
-    if let ([only], [false]) = (&plan.rule.candidates[..], tried) {
-        return (only.weight > 0).then_some(0); // However it fares: there is no other.
-    }
-    let now_ms = gateway.elapsed_ms();
-    let standing = plan.rule.candidates.iter().zip(tried).map(|(candidate, tried)| Standing {
-        priority: candidate.priority,
-        distance: plan.config.upstream(candidate).map(Upstream::distance).unwrap_or_default(),
-        weight: candidate.weight,
-        readiness: readiness(plan, candidate, model, now_ms),
-        tried: *tried,
-    });
-    // Looked at more than once.
-    let standing: SmallVec<[Standing; FEW]> = standing.collect();
-    choice::next(standing.iter().copied(), rand::random())
-}
-
-fn readiness(plan: &Plan, candidate: &Candidate, model: &str, now_ms: u64) -> Readiness {
-    let upstream = plan.config.upstream(candidate);
-    upstream.map_or(Readiness::Broken, |upstream| upstream.readiness(&candidate.model(model), now_ms))
-}
-
-/// As a policy says; as many as there are backends, and one more, would be asked at most.
-fn most_attempts(rule: &Rule) -> u32 {
-    rule.trying.retries.map_or(MOST_ATTEMPTS, |retries| retries.saturating_add(1))
-}
-
-async fn pause() {
-    let share = 0.5 + rand::random::<f64>() / 2.0;
-    tokio::time::sleep(SECOND_TRY_PAUSE.mul_f64(share)).await;
-}
-
 /// One try of one candidate.
 struct Attempt<'a> {
     gateway: &'a Gateway,
     plan: &'a Plan,
     accepted: &'a Accepted,
+    failover: &'a Failover<'a>,
     index: usize,
     /// The model that the backend is asked for.
     model: &'a str,
@@ -296,6 +248,9 @@ impl Attempt<'_> {
             }
             self.further_keys.fetch_add(1, Ordering::Relaxed);
             answered = self.ask_with_a_key(body, manner).await;
+        }
+        if let Err(Failed { again: again @ Again::WithAnotherKey, .. }) = &mut answered {
+            *again = Again::Elsewhere;
         }
         answered
     }
@@ -367,13 +322,18 @@ impl Attempt<'_> {
         let status = response.status();
         if status.is_success() {
             let reply = self.read(response, &call, prepared.replies.named(self.request_id)).await?;
-            let taken = Taken { _seated: seated, _place: Some(place), _key: call.proof.into_key() };
-            Ok(Reply { _taken: taken, ..reply })
+            let taken = Taken {
+                _seated: seated,
+                _place: place,
+                key: call.proof.into_key(),
+                breaker: Arc::clone(&endpoint.breaker),
+            };
+            Ok(Reply { taken: Some(taken), ..reply })
         } else if status.is_client_error() || status.is_server_error() {
             Err(self.refused(response, &call, &prepared).await)
         } else {
             // A client that followed it would go around the gateway.
-            Err(self.broken(&endpoint, &format!("it answered {status}; redirects are not followed")))
+            Err(self.broken(&endpoint.breaker, &format!("it answered {status}; redirects are not followed")))
         }
     }
 
@@ -391,7 +351,7 @@ impl Attempt<'_> {
         *request.uri_mut() = uri;
         *request.headers_mut() = outgoing.headers;
 
-        let limit = self.limit();
+        let limit = self.headers_timeout().or_else(|| self.limit());
         let (client, place) = endpoint.client();
         match within(limit, client.request(request)).await {
             Some(Ok(response)) => Ok(Sent { response, proof, place }),
@@ -405,7 +365,7 @@ impl Attempt<'_> {
                 };
                 Err(self.unreachable(reason).at_work(&was_sent))
             }
-            None => Err(self.timed_out(endpoint).at_work(&was_sent)),
+            None => Err(self.timed_out_after(&endpoint.breaker, limit).at_work(&was_sent)),
         }
     }
 
@@ -433,19 +393,33 @@ impl Attempt<'_> {
         [left, rule.attempt_timeout, idle].into_iter().flatten().min()
     }
 
+    /// A shorter wait for headers, if they are not delayed by generation. The last backend gets the full time: some send no
+    /// headers until the model has finished thinking.
+    fn headers_timeout(&self) -> Option<Duration> {
+        let Accepted { endpoint, peek, .. } = self.accepted;
+        let is_quick = peek.stream
+            || endpoint.only_counts()
+            || matches!(endpoint, ApiEndpoint::Embeddings | ApiEndpoint::Rerank);
+        self.plan.rule.trying.headers_timeout.filter(|_| is_quick && self.failover.fallback().is_some())
+    }
+
     fn timed_out(&self, endpoint: &Endpoint) -> Failed {
-        endpoint.breaker.failed(self.gateway.elapsed_ms());
+        self.timed_out_after(&endpoint.breaker, self.limit())
+    }
+
+    fn timed_out_after(&self, breaker: &Breaker, limit: Option<Duration>) -> Failed {
+        breaker.failed(self.gateway.elapsed_ms());
         let out_of_time = self.deadline.is_some_and(|deadline| deadline <= Instant::now());
-        let timeout = if out_of_time { self.plan.rule.request_timeout } else { self.limit() };
+        let timeout = if out_of_time { self.plan.rule.request_timeout } else { limit };
         let timeout = timeout.unwrap_or_default();
         let refusal = Refusal::UpstreamTimeout { backend: self.backend(), timeout };
         Failed::with(refusal, if out_of_time { Again::Never } else { Again::Elsewhere })
     }
 
-    fn broken(&self, endpoint: &Endpoint, reason: &str) -> Failed {
+    fn broken(&self, breaker: &Breaker, reason: &str) -> Failed {
         // One that counts in its own way may answer well.
         if !self.accepted.endpoint.only_counts() {
-            endpoint.breaker.failed(self.gateway.elapsed_ms());
+            breaker.failed(self.gateway.elapsed_ms());
         }
         let refusal = Refusal::BrokenAnswer { backend: self.backend(), reason: reason.to_owned() };
         Failed::with(refusal, Again::Anywhere)
@@ -466,7 +440,7 @@ impl Failed {
     }
 
     const fn with(refusal: Refusal, again: Again) -> Self {
-        Self { refusal, spent: None, did: Did::Nothing, unwanted: Additions::NONE, again }
+        Self { refusal, spent: None, did: Did::Nothing, unwanted: Additions::NONE, again, stream: None }
     }
 
     /// The upstream may have been at it, if it had it.

@@ -51,7 +51,7 @@ use stream::ReplyBody;
 use trail::Trail;
 
 /// Answers one request. It never fails: a refusal is an answer too, in the client's own dialect.
-pub(crate) async fn answer(gateway: &Gateway, mut incoming: Incoming) -> Response<ReplyBody> {
+pub(crate) async fn answer(gateway: &Arc<Gateway>, mut incoming: Incoming) -> Response<ReplyBody> {
     path::make_plain(incoming.request.uri_mut());
     let asked = accept::asked(&incoming.request);
     let dialect = accept::dialect(&asked, incoming.request.headers());
@@ -93,7 +93,7 @@ pub(crate) async fn answer(gateway: &Gateway, mut incoming: Incoming) -> Respons
 
 /// Carries one request from socket to settled bill. Start reading here.
 async fn serve(
-    gateway: &Gateway,
+    gateway: &Arc<Gateway>,
     (config, door): (Arc<Active>, Option<Door>),
     incoming: Incoming,
     asked: Called,
@@ -106,7 +106,12 @@ async fn serve(
     let begun = Instant::now();
     let mut admission = admit::reserve(gateway, &plan, &accepted, trail).await?;
     trail.admission = Some(begun.elapsed());
-    let reply = forward::first_byte(gateway, &plan, &accepted, &mut admission, trail).await?;
+    if accepted.peek.stream && accepted.endpoint.has_output() {
+        // The same steps as below, with keep-alives meanwhile.
+        return stream::waiting::forward(Arc::clone(gateway), plan, accepted, admission, trail).await;
+    }
+    let failover = forward::Failover::new(gateway, &plan, &accepted, &admission);
+    let reply = forward::first_output(failover, &mut admission, trail).await?;
 
     // The client is being answered now: nothing below may refuse.
     let metered = meter::observe(reply, plan);

@@ -39,14 +39,10 @@ pub(crate) fn when_done(
     admission: Admission,
     trail: &mut Trail,
 ) -> Response<ReplyBody> {
-    let keeps_length = match metered.reply.reading.mode() {
-        Mode::Pass => true,
-        Mode::Collect | Mode::Gather | Mode::Stream => false,
-    };
     let status = metered.reply.status;
     // Not kept for the length of the answer: each value holds on to the buffer that it was read into.
     let upstream = std::mem::take(&mut metered.reply.headers);
-    let mut headers = answer_headers(&upstream, keeps_length);
+    let mut headers = answer_headers(&upstream, metered.reply.reading.mode());
     admission.tell(gateway, trail.dialect(), &mut headers);
     drop(upstream);
     trail.status = status;
@@ -141,10 +137,11 @@ fn told(trail: &Trail, headers: &mut HeaderMap) {
     }
 }
 
-fn answer_headers(upstream: &HeaderMap, keeps_length: bool) -> HeaderMap {
+/// The upstream's response headers that the client receives.
+pub(super) fn answer_headers(upstream: &HeaderMap, mode: Mode) -> HeaderMap {
     let mut headers = HeaderMap::with_capacity(upstream.len() + TOLD);
     for (name, value) in hop::told_to_clients(upstream) {
-        if keeps_length || *name != header::CONTENT_LENGTH {
+        if mode == Mode::Pass || *name != header::CONTENT_LENGTH {
             headers.append(name.clone(), value.clone());
         }
     }

@@ -2,7 +2,9 @@
 //! body, which drops the upstream's, which cancels the call; what passed is settled.
 
 mod gather;
+mod keep_alive;
 pub(super) mod patience;
+pub(super) mod waiting;
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -14,7 +16,7 @@ use bytes::Bytes;
 use http::StatusCode;
 use hyper::body::{Body, Frame, SizeHint};
 use tollgate_api::error::{ApiError, ErrorKind};
-use tollgate_api::exchange::Mode;
+use tollgate_api::exchange::{ClientStream, Mode};
 use tollgate_upstream::answer::Answer;
 
 use super::grow::Funds;
@@ -24,12 +26,16 @@ use super::pass::Passing;
 use super::settle::Settling;
 use super::trail::End;
 use gather::Gather;
+use keep_alive::KeepAlive;
 use patience::Patience;
+use waiting::Waiting;
 
 /// What a client is sent.
 pub(crate) enum ReplyBody {
     /// All of it is known.
     Known { pieces: VecDeque<Bytes>, left_bytes: u64 },
+    /// Keep-alives, until a backend has output.
+    Waiting(Box<Waiting>),
     /// It is still coming.
     Flow(Box<Flow>),
     /// It is passed on as it comes.
@@ -46,6 +52,7 @@ pub(crate) struct Flow {
     settling: Settling,
     state: State,
     patience: Patience,
+    keep_alive: Option<KeepAlive>,
     scratch: Vec<Bytes>,
 }
 
@@ -96,6 +103,7 @@ impl Flow {
         let patience = Patience::new(metered.reply.deadline, metered.reply.idle, Instant::now());
         let mut flow = Self {
             ready: Gather::due(ready),
+            keep_alive: metered.reply.reading.client_stream().map(KeepAlive::new),
             upstream,
             metered,
             settling,
@@ -156,6 +164,11 @@ impl Flow {
                     }
                 }
                 Poll::Pending => {
+                    if let Some(Poll::Ready(bytes)) =
+                        self.keep_alive.as_mut().map(|timer| timer.poll(context))
+                    {
+                        return Poll::Ready(Some(Ok(Frame::data(bytes))));
+                    }
                     ready!(self.patience.poll_over(context));
                     self.break_off(End::TimedOut, &timed_out());
                 }
@@ -165,8 +178,11 @@ impl Flow {
 
     fn take(&mut self, chunk: Bytes) {
         let fed = self.metered.reply.reading.feed(chunk, &mut self.scratch);
-        self.ready.extend(self.scratch.drain(..));
         let now = Instant::now();
+        if let (Some(keep_alive), false) = (&mut self.keep_alive, self.scratch.is_empty()) {
+            keep_alive.sent(now);
+        }
+        self.ready.extend(self.scratch.drain(..));
         self.metered.tick(now);
         self.patience.heard(now);
         match fed {
@@ -205,7 +221,7 @@ impl Flow {
 
     /// As a comment: clients pass over it, and people who look at the stream learn which budget ended the answer.
     fn tell_why(&mut self) {
-        if self.metered.reply.reading.content_type() == Some("text/event-stream") {
+        if self.metered.reply.reading.client_stream().is_some_and(ClientStream::allows_comments) {
             self.scratch.push(Bytes::from(format!(": {}\n\n", self.settling.trail().said)));
         }
     }
@@ -259,7 +275,15 @@ impl Body for ReplyBody {
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, BrokenOff>>> {
-        match self.get_mut() {
+        let this = self.get_mut();
+        match this {
+            Self::Waiting(waiting) => {
+                let Poll::Ready(body) = waiting.poll_body(context) else {
+                    return waiting.poll_keep_alive(context).map(|bytes| Some(Ok(Frame::data(bytes))));
+                };
+                *this = body;
+                Pin::new(this).poll_frame(context)
+            }
             Self::Known { pieces, left_bytes } => {
                 let piece = pieces.pop_front();
                 Poll::Ready(piece.map(|piece| {
@@ -276,6 +300,7 @@ impl Body for ReplyBody {
     fn is_end_stream(&self) -> bool {
         match self {
             Self::Known { pieces, .. } => pieces.is_empty(),
+            Self::Waiting(_) => false,
             Self::Flow(flow) => flow.state == State::Ended && flow.ready.is_empty(),
             Self::Passing(passing) => passing.is_end_stream(),
             Self::Tools(flow) => flow.is_end_stream(),
@@ -285,6 +310,7 @@ impl Body for ReplyBody {
     fn size_hint(&self) -> SizeHint {
         match self {
             Self::Known { left_bytes, .. } => SizeHint::with_exact(*left_bytes),
+            Self::Waiting(_) => SizeHint::default(),
             Self::Flow(flow) => match flow.metered.reply.reading.mode() {
                 Mode::Pass => flow.upstream.size_hint().exact().map_or_else(SizeHint::default, |unread| {
                     SizeHint::with_exact(unread + flow.ready.bytes() as u64)

@@ -107,6 +107,7 @@ fn read_server(
     let candidate = Candidate {
         backend,
         model_override: None,
+        is_context_fallback: false,
         weight: 1,
         priority: 0,
         headers: HeaderEdits::default(),

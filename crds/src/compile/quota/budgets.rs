@@ -310,7 +310,8 @@ fn without_next(context: &Context<'_, '_>, loaded: &Loaded, kept: &KeptBudget, p
         return;
     }
     for reach::Reached { rule, .. } in reach::reached(context.routed, kept) {
-        let mut priorities = rule.candidates.iter().map(|candidate| candidate.priority);
+        let ordinary = rule.candidates.iter().filter(|candidate| !candidate.is_context_fallback);
+        let mut priorities = ordinary.map(|candidate| candidate.priority);
         let first = priorities.next();
         if priorities.all(|priority| Some(priority) == first) {
             let name = rule.name.as_ref().map(|name| format!(" {name}")).unwrap_or_default();

@@ -3,7 +3,7 @@
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use tollgate_api::exchange;
 
-use super::{Attempt, Content, Failed, Reply, Taken};
+use super::{Attempt, Content, Failed, Reply};
 use crate::request::refusal::Refusal;
 use crate::request::translate::Manner;
 
@@ -42,6 +42,6 @@ impl Attempt<'_> {
         let content = Content::Whole(vec![body]);
         let (status, deadline) = (StatusCode::OK, self.deadline);
         let (idle, cut_by) = (None, None);
-        Ok(Reply { status, headers, reading, content, deadline, idle, cut_by, _taken: Taken::default() })
+        Ok(Reply { status, headers, reading, content, deadline, idle, cut_by, taken: None })
     }
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use http::StatusCode;
 use tollgate_api::error::{ApiError, ErrorKind};
+use tollgate_api::exchange;
 use tollgate_upstream::breaker::Breaker;
 use tollgate_upstream::keys::InUse;
 
@@ -45,7 +46,13 @@ impl Attempt<'_> {
 
     /// Records an error event in a stream of which the client has received nothing.
     pub(super) fn error_event(&self, breaker: &Breaker, key: Option<&InUse>, error: &ApiError) -> Failed {
+        let mut texts = error.code.iter().chain([&error.message]);
+        let is_too_long = texts.any(|text| exchange::exceeds_context(text.as_bytes()));
         let again = match error.kind {
+            ErrorKind::InvalidRequest | ErrorKind::TooLarge | ErrorKind::Upstream if is_too_long => {
+                self.succeeded(breaker);
+                Again::WithLargerContext
+            }
             ErrorKind::InvalidRequest | ErrorKind::TooLarge => {
                 self.succeeded(breaker);
                 Again::Never
@@ -59,6 +66,15 @@ impl Attempt<'_> {
             ErrorKind::Timeout | ErrorKind::Upstream | ErrorKind::Internal => self.failed(breaker),
         };
         Failed { did: Did::Refuse, ..Failed::with(Refusal::FailedAtOnce(error.clone()), again) }
+    }
+
+    /// The prompt is too long. Without a fallback for that, a policy that retries the status still applies.
+    pub(super) fn exceeds_context(&self, by_status: Again) -> Again {
+        if by_status == Again::Never || self.failover.has_context_fallback() {
+            Again::WithLargerContext
+        } else {
+            by_status
+        }
     }
 
     fn rate_limited(&self, breaker: &Breaker, key: Option<&InUse>, pause: Option<Duration>) -> Again {

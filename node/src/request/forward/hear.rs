@@ -2,19 +2,21 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use http::response::Parts;
 use http::{HeaderMap, HeaderValue, Response, header};
 use http_body_util::{BodyExt, Limited};
-use hyper::body::Body as _;
+use hyper::body::{Body as _, Frame};
 use tollgate_api::exchange;
 use tollgate_api::exchange::{Mode, Replies, Reply as Reading};
 use tollgate_runtime::clock;
 use tollgate_upstream::Endpoint;
-use tollgate_upstream::answer::Answer;
+use tollgate_upstream::answer::{Answer, Broken};
+use tollgate_upstream::breaker::Breaker;
 use tollgate_upstream::retry::pause_asked;
 
 use super::prove::Call;
-use super::{Attempt, COLLECT_LIMIT, Content, Did, Failed, Reply, Taken, within};
+use super::{Attempt, COLLECT_LIMIT, Content, Did, Failed, Reply, within};
 use crate::request::hop;
 use crate::request::translate::Prepared;
 
@@ -37,7 +39,7 @@ impl Attempt<'_> {
         let (head, mut body) = response.into_parts();
         if let Some(encoding) = head.headers.get(header::CONTENT_ENCODING) {
             let reason = format!("it answered in an encoding that nobody asked for: {encoding:?}");
-            return Err(self.broken(endpoint, &reason));
+            return Err(self.broken(&endpoint.breaker, &reason));
         }
         let replies = replies.at(clock::unix_ms() / 1_000).headed(&head.headers);
         let mut reading = replies.begin_as(content_type(&head.headers));
@@ -55,47 +57,30 @@ impl Attempt<'_> {
             Mode::Pass | Mode::Gather => Content::Flowing(Vec::new(), body),
             Mode::Stream => {
                 let mut ready = Vec::new();
-                while ready.is_empty() {
-                    let frame = within(self.limit(), body.frame())
-                        .await
-                        .ok_or_else(|| self.timed_out(endpoint).half_way())?;
-                    match frame {
-                        Some(Ok(frame)) => {
-                            let Ok(data) = frame.into_data() else {
-                                continue;
-                            };
-                            reading
-                                .feed(data, &mut ready)
-                                .map_err(|error| self.broken(endpoint, &error.message).half_way())?;
-                            if let (Some(said), 0) = (&reading.seen().failure, reading.seen().output_events) {
-                                return Err(self.error_event(&endpoint.breaker, call.proof.key(), said));
-                            }
-                        }
-                        Some(Err(_)) => {
-                            return Err(self.broken(endpoint, "it broke before its first event").half_way());
-                        }
-                        None => {
-                            reading
-                                .finish(&mut ready)
-                                .map_err(|error| self.broken(endpoint, &error.message).half_way())?;
-                            return Ok(self.reply(head, reading, Content::Whole(ready)));
-                        }
-                    }
+                let frame = within(self.limit(), body.frame()).await;
+                let frame = frame.ok_or_else(|| self.timed_out(endpoint).half_way())?;
+                let is_open = self.feed(&endpoint.breaker, frame, &mut reading, &mut ready)?;
+                if let (Some(error), false) = (&reading.seen().failure, reading.seen().has_output()) {
+                    return Err(self.error_event(&endpoint.breaker, call.proof.key(), error));
                 }
-                Content::Flowing(ready, body)
+                if is_open { Content::Flowing(ready, body) } else { Content::Whole(ready) }
             }
             Mode::Collect => {
                 let collected = within(self.limit(), Limited::new(body, COLLECT_LIMIT).collect()).await;
                 let collected = collected.ok_or_else(|| self.timed_out(endpoint).half_way())?;
-                let whole =
-                    collected.map_err(|_| self.broken(endpoint, "it broke off").half_way())?.to_bytes();
+                let whole = collected
+                    .map_err(|_| self.broken(&endpoint.breaker, "it broke off").half_way())?
+                    .to_bytes();
                 let mut ready = Vec::new();
                 let read = reading.feed(whole, &mut ready).and_then(|()| reading.finish(&mut ready));
-                read.map_err(|error| self.broken(endpoint, &error.message).half_way())?;
+                read.map_err(|error| self.broken(&endpoint.breaker, &error.message).half_way())?;
                 Content::Whole(ready)
             }
         };
-        self.succeeded(&endpoint.breaker);
+        // A stream has succeeded only once it has output.
+        if matches!(reading.mode(), Mode::Pass | Mode::Collect) {
+            self.succeeded(&endpoint.breaker);
+        }
         Ok(self.reply(head, reading, content))
     }
 
@@ -113,21 +98,29 @@ impl Attempt<'_> {
             let frame =
                 if body.is_end_stream() { Some(None) } else { within(self.limit(), body.frame()).await };
             let frame = frame.ok_or_else(|| self.timed_out(endpoint).half_way())?;
-            let read = match frame {
-                Some(Ok(frame)) => frame.into_data().map_or(Ok(()), |data| {
-                    length += data.len();
-                    reading.feed(data, &mut ready)
-                }),
-                Some(Err(_)) => return Err(self.broken(endpoint, "it broke off").half_way()),
-                None => {
-                    let whole = reading.finish(&mut ready);
-                    whole.map_err(|error| self.broken(endpoint, &error.message).half_way())?;
-                    return Ok(Content::Whole(ready));
-                }
-            };
-            read.map_err(|error| self.broken(endpoint, &error.message).half_way())?;
+            length += frame.iter().flatten().filter_map(Frame::data_ref).map(Bytes::len).sum::<usize>();
+            if !self.feed(&endpoint.breaker, frame, reading, &mut ready)? {
+                return Ok(Content::Whole(ready));
+            }
         }
         Ok(Content::Flowing(ready, body))
+    }
+
+    /// Passes a body's next frame to its reader. False if the body has ended.
+    pub(super) fn feed(
+        &self,
+        breaker: &Breaker,
+        frame: Option<Result<Frame<Bytes>, Broken>>,
+        reading: &mut Reading,
+        ready: &mut Vec<Bytes>,
+    ) -> Result<bool, Failed> {
+        let is_open = frame.is_some();
+        let read = match frame {
+            Some(Ok(frame)) => frame.into_data().map_or(Ok(()), |data| reading.feed(data, ready)),
+            Some(Err(_)) => return Err(self.broken(breaker, "it broke off").half_way()),
+            None => reading.finish(ready),
+        };
+        read.map(|()| is_open).map_err(|error| self.broken(breaker, &error.message).half_way())
     }
 
     fn reply(&self, head: Parts, reading: Reading, content: Content) -> Reply {
@@ -140,7 +133,7 @@ impl Attempt<'_> {
         }
         let idle = self.plan.rule.stream_idle_timeout;
         let deadline = self.deadline;
-        Reply { status, headers, reading, content, deadline, idle, cut_by: None, _taken: Taken::default() }
+        Reply { status, headers, reading, content, deadline, idle, cut_by: None, taken: None }
     }
 
     /// The upstream said no: keep its words, in the client's dialect, and what they mean for its health.
@@ -159,6 +152,8 @@ impl Attempt<'_> {
         let body = body.map(http_body_util::Collected::to_bytes).unwrap_or_default();
         let meant = exchange::meant(status, &body);
         let again = self.error_status(call, meant, pause);
+        let is_too_long = matches!(status.as_u16(), 400 | 413 | 422) && exchange::exceeds_context(&body);
+        let again = if is_too_long { self.exceeds_context(again) } else { again };
         let unwanted = added.named_in(status, &body);
         let body = replies.error(status, call.proof.hidden_in(body), self.request_id);
         let refusal = self.told(call, (status, meant), (hop::told_with_errors(&head.headers), body));

@@ -9,7 +9,7 @@ use http_body_util::{BodyExt, Limited};
 use tollgate_api::exchange::{self, Reply as Reading};
 use tollgate_ratelimit::Usage;
 
-use super::{Again, Attempt, COLLECT_LIMIT, Content, Failed, Reply, Taken, within};
+use super::{Again, Attempt, COLLECT_LIMIT, Content, Failed, Reply, within};
 use crate::request::meter;
 use crate::request::refusal::Refusal;
 use crate::request::translate::Manner;
@@ -62,16 +62,7 @@ impl Attempt<'_> {
             first.ok_or_else(|| self.unjoined("there was nothing to ask"))?;
         headers.insert(header::CONTENT_TYPE, JSON);
         let content = Content::Whole(vec![body]);
-        Ok(Reply {
-            status,
-            headers,
-            reading,
-            content,
-            deadline,
-            idle,
-            cut_by: None,
-            _taken: Taken::default(),
-        })
+        Ok(Reply { status, headers, reading, content, deadline, idle, cut_by: None, taken: None })
     }
 
     /// One part's answer, read to its end.

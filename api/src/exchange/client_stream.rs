@@ -1,0 +1,58 @@
+//! What the gateway itself writes into a client's stream, between two events or before the first.
+
+use bytes::Bytes;
+
+use super::reply::Replies;
+use crate::endpoint::Endpoint;
+use crate::error::ApiError;
+use crate::peek::Peek;
+use crate::wire::Wire;
+
+/// The format of the stream that a client reads.
+#[derive(Clone, Copy, Debug)]
+pub struct ClientStream {
+    pub(super) wire: Wire,
+    /// One JSON list instead of server-sent events.
+    pub(super) as_list: bool,
+}
+
+impl ClientStream {
+    /// The format that a streamed request asks for.
+    pub fn new(endpoint: Endpoint, peek: &Peek) -> Self {
+        Self { wire: Wire::of(endpoint), as_list: peek.as_list }
+    }
+
+    /// The response's `Content-Type`.
+    pub const fn content_type(self) -> &'static str {
+        if self.as_list { "application/json" } else { "text/event-stream" }
+    }
+
+    /// Bytes that keep the connection active and that the dialect's SDKs skip.
+    pub fn keep_alive(self) -> Bytes {
+        Bytes::from_static(if self.wire == Wire::Messages {
+            b"event: ping\ndata: {\"type\": \"ping\"}\n\n"
+        } else if self.allows_comments() {
+            // No blank line: some versions of OpenAI's SDKs would parse it as an empty event (openai/openai-python#2722).
+            b": keep-alive\n"
+        } else {
+            b"\n\n"
+        })
+    }
+
+    /// Google's SDK parses every line that is neither empty nor `data:` as JSON (`_iter_response_stream` in `google-genai`).
+    pub fn allows_comments(self) -> bool {
+        self.wire != Wire::GenerateContent
+    }
+
+    /// A whole stream that consists of this error.
+    pub fn error(self, error: &ApiError, request_id: &str) -> Vec<Bytes> {
+        let peek = Peek { as_list: self.as_list, stream: true, ..Peek::default() };
+        let mut events = Vec::new();
+        Replies::new(self.wire, self.wire, false).framed(&peek).begin(true).fail(
+            error,
+            request_id,
+            &mut events,
+        );
+        events
+    }
+}

@@ -1,0 +1,122 @@
+//! Which candidate a request tries next, and when it gives up.
+
+use std::time::Duration;
+
+use http::HeaderMap;
+use smallvec::SmallVec;
+use tokio::sync::SetOnce;
+use tollgate_crds::Candidate;
+use tollgate_upstream::Upstream;
+use tollgate_upstream::choice::{self, Readiness, Standing};
+
+use super::Again;
+use crate::gateway::Gateway;
+use crate::request::accept::Accepted;
+use crate::request::admit::Admission;
+use crate::request::route::Plan;
+
+/// Attempts after the first, unless a policy sets the number.
+const DEFAULT_RETRIES: u32 = 3;
+/// More candidates than most rules have; past it, memory is allocated.
+const FEW: usize = 8;
+/// The max delay before the only backend is retried. The actual delay is between half of it and all of it.
+const BACKOFF: Duration = Duration::from_millis(200);
+
+/// For each candidate of a rule, whether it is excluded.
+pub(crate) type Tried = SmallVec<[bool; FEW]>;
+
+/// The attempts of one request.
+pub(crate) struct Failover<'a> {
+    pub(super) gateway: &'a Gateway,
+    pub(super) plan: &'a Plan,
+    pub(super) accepted: &'a Accepted,
+    /// Takes the response headers of a stream that has opened and is slow to produce output.
+    pub(super) early_headers: Option<&'a SetOnce<HeaderMap>>,
+    tried: Tried,
+    attempts: u32,
+    /// The prompt exceeded a context window, and only the fallbacks for that are eligible.
+    needs_larger_context: bool,
+}
+
+impl<'a> Failover<'a> {
+    pub(crate) fn new(
+        gateway: &'a Gateway,
+        plan: &'a Plan,
+        accepted: &'a Accepted,
+        admission: &Admission,
+    ) -> Self {
+        let tried = admission.passed_over.clone();
+        Self { gateway, plan, accepted, early_headers: None, tried, attempts: 0, needs_larger_context: false }
+    }
+
+    /// Lets failover go on after the client has received response headers, which are handed over in `headers`.
+    pub(crate) fn with_early_headers(self, headers: &'a SetOnce<HeaderMap>) -> Self {
+        Self { early_headers: Some(headers), ..self }
+    }
+
+    pub(super) fn begin(&mut self, index: usize) {
+        self.tried[index] = true;
+        self.attempts += 1;
+    }
+
+    /// A candidate that could take over from the current attempt.
+    pub(super) fn fallback(&self) -> Option<usize> {
+        self.has_retries().then(|| choose(self.gateway, self.plan, &self.accepted.peek.model, &self.tried))?
+    }
+
+    /// Whether the rule has context window fallbacks that are not in use yet.
+    pub(super) fn has_context_fallback(&self) -> bool {
+        !self.needs_larger_context && self.plan.rule.candidates.iter().any(|one| one.is_context_fallback)
+    }
+
+    /// The candidate to try after `index` failed.
+    pub(super) fn next(&mut self, index: usize, again: Again) -> Option<usize> {
+        match again {
+            Again::WithLargerContext if self.has_context_fallback() => {
+                self.tried = self.plan.rule.candidates.iter().map(|one| !one.is_context_fallback).collect();
+                (self.needs_larger_context, self.attempts) = (true, 0);
+                self.fallback()
+            }
+            Again::WithLargerContext if self.needs_larger_context => self.fallback(),
+            Again::WithLargerContext | Again::Never => None,
+            Again::WithAnotherKey if self.attempts == 1 && self.has_retries() => Some(index),
+            Again::WithAnotherKey | Again::Elsewhere => self.fallback(),
+            // Retrying the only backend adds to its load, so it is paid from the retry budget.
+            Again::Anywhere => self.fallback().or_else(|| {
+                (self.attempts == 1 && self.has_retries() && self.gateway.retries.spend()).then_some(index)
+            }),
+        }
+    }
+
+    fn has_retries(&self) -> bool {
+        self.attempts <= self.plan.rule.trying.retries.unwrap_or(DEFAULT_RETRIES)
+    }
+}
+
+/// The candidate that is next, if any is left.
+pub(crate) fn choose(gateway: &Gateway, plan: &Plan, model: &str, tried: &[bool]) -> Option<usize> {
+    if let ([only], [false]) = (&plan.rule.candidates[..], tried) {
+        return (only.weight > 0).then_some(0); // However it fares: there is no other.
+    }
+    let now_ms = gateway.elapsed_ms();
+    let standing = plan.rule.candidates.iter().zip(tried).map(|(candidate, tried)| Standing {
+        priority: candidate.priority,
+        distance: plan.config.upstream(candidate).map(Upstream::distance).unwrap_or_default(),
+        weight: candidate.weight,
+        readiness: readiness(plan, candidate, model, now_ms),
+        tried: *tried,
+    });
+    // Looked at more than once.
+    let standing: SmallVec<[Standing; FEW]> = standing.collect();
+    choice::next(standing.iter().copied(), rand::random())
+}
+
+fn readiness(plan: &Plan, candidate: &Candidate, model: &str, now_ms: u64) -> Readiness {
+    let upstream = plan.config.upstream(candidate);
+    upstream.map_or(Readiness::Broken, |upstream| upstream.readiness(&candidate.model(model), now_ms))
+}
+
+pub(super) async fn backoff() {
+    let share = 0.5 + rand::random::<f64>() / 2.0;
+    tokio::time::sleep(BACKOFF.mul_f64(share)).await;
+}

@@ -1,0 +1,36 @@
+//! Keep-alives, so that proxies and clients do not close a stream while its model thinks.
+
+use std::task::{Context, Poll, ready};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use tollgate_api::exchange::ClientStream;
+
+use super::patience::Patience;
+
+/// As the HTML standard advises for server-sent events (section 9.2.7, "Authoring notes").
+const INTERVAL: Duration = Duration::from_secs(15);
+
+/// The keep-alive timer of one client stream.
+pub(super) struct KeepAlive {
+    stream: ClientStream,
+    silence: Patience,
+}
+
+impl KeepAlive {
+    pub(super) fn new(stream: ClientStream) -> Self {
+        Self { stream, silence: Patience::new(None, Some(INTERVAL), Instant::now()) }
+    }
+
+    /// The client received something else.
+    pub(super) fn sent(&mut self, now: Instant) {
+        self.silence.heard(now);
+    }
+
+    /// Ready with the bytes to send when the stream has been silent for the interval.
+    pub(super) fn poll(&mut self, context: &mut Context<'_>) -> Poll<Bytes> {
+        ready!(self.silence.poll_over(context));
+        self.sent(Instant::now());
+        Poll::Ready(self.stream.keep_alive())
+    }
+}

@@ -1,0 +1,118 @@
+//! A streamed response that starts before any backend has produced output.
+//!
+//! Keep-alives need response headers, and failover has to go on after those are sent. So a slow request's forwarding moves
+//! into the response body, and a final failure becomes an error event instead of a status.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::{HeaderMap, HeaderValue, Response, StatusCode, header};
+use tokio::sync::SetOnce;
+use tollgate_api::error::{ApiError, ErrorKind};
+use tollgate_api::exchange::ClientStream;
+
+use super::keep_alive::KeepAlive;
+use super::{ReplyBody, upstream_cut};
+use crate::gateway::Gateway;
+use crate::request::accept::Accepted;
+use crate::request::admit::Admission;
+use crate::request::forward::{self, Failover};
+use crate::request::refusal::Refusal;
+use crate::request::route::Plan;
+use crate::request::trail::Trail;
+use crate::request::{meter, settle};
+
+/// How long the client's headers wait for a backend that has sent nothing: as long as possible, so that errors keep their
+/// status, but less than an idle timeout of 30 s.
+const MAX_HEADER_DELAY: Duration = Duration::from_secs(25);
+
+type Forwarding = Pin<Box<dyn Future<Output = (Result<Response<ReplyBody>, Refusal>, Trail)> + Send>>;
+
+/// The body of a response whose backend is not decided yet.
+pub(crate) struct Waiting {
+    forwarding: Forwarding,
+    stream: ClientStream,
+    keep_alive: KeepAlive,
+    /// A keep-alive that is due already.
+    first: Option<Bytes>,
+}
+
+/// Forwards a streamed request. Returns with its first output, or earlier if that takes long.
+pub(in crate::request) async fn forward(
+    gateway: Arc<Gateway>,
+    plan: Plan,
+    accepted: Accepted,
+    mut admission: Admission,
+    trail: &mut Trail,
+) -> Result<Response<ReplyBody>, Refusal> {
+    let stream = ClientStream::new(accepted.endpoint, &accepted.peek);
+    // An explicit timeout has to end in status 504.
+    let has_default_timeouts = plan.rule.trying.headers_timeout.is_some();
+    let early_headers = Arc::new(SetOnce::new());
+    let mut forwarding: Forwarding = Box::pin({
+        let (early_headers, mut trail) = (Arc::clone(&early_headers), trail.take());
+        async move {
+            let failover =
+                Failover::new(&gateway, &plan, &accepted, &admission).with_early_headers(&early_headers);
+            let reply = forward::first_output(failover, &mut admission, &mut trail).await;
+            let respond =
+                |reply| settle::when_done(&gateway, meter::observe(reply, plan), admission, &mut trail);
+            (reply.map(respond), trail)
+        }
+    });
+    let mut headers = tokio::select! {
+        biased;
+        (response, returned) = &mut forwarding => {
+            *trail = returned;
+            return response;
+        }
+        headers = early_headers.wait() => headers.clone(),
+        () = tokio::time::sleep(MAX_HEADER_DELAY), if has_default_timeouts => HeaderMap::new(),
+    };
+    headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(stream.content_type()));
+    let waiting = Waiting {
+        forwarding,
+        stream,
+        keep_alive: KeepAlive::new(stream),
+        first: (!early_headers.initialized()).then(|| stream.keep_alive()),
+    };
+    let mut response = Response::new(ReplyBody::Waiting(Box::new(waiting)));
+    *response.headers_mut() = headers;
+    Ok(response)
+}
+
+impl Waiting {
+    /// Ready with the body that replaces this one.
+    pub(super) fn poll_body(&mut self, context: &mut Context<'_>) -> Poll<ReplyBody> {
+        self.forwarding.as_mut().poll(context).map(|(response, mut trail)| {
+            let error = match response {
+                Ok(response) if self.is_stream(response.headers()) => return response.into_body(),
+                Ok(_) => upstream_cut("it is not a stream"),
+                Err(refusal) => {
+                    trail.status = StatusCode::OK;
+                    trail.refused(&refusal);
+                    error_of(refusal)
+                }
+            };
+            ReplyBody::pieces(self.stream.error(&error, trail.request_id()))
+        })
+    }
+
+    pub(super) fn poll_keep_alive(&mut self, context: &mut Context<'_>) -> Poll<Bytes> {
+        self.first.take().map_or_else(|| self.keep_alive.poll(context), Poll::Ready)
+    }
+
+    fn is_stream(&self, headers: &HeaderMap) -> bool {
+        let expected = self.stream.content_type().as_bytes();
+        headers.get(header::CONTENT_TYPE).is_some_and(|value| value.as_bytes().starts_with(expected))
+    }
+}
+
+/// Keeps the backend's own message and code.
+fn error_of(refusal: Refusal) -> ApiError {
+    let Refusal::Upstream { status, body, .. } = &refusal else { return refusal.into_error() };
+    ApiError { status: *status, kind: ErrorKind::of_status(*status), ..ApiError::of_event(body) }
+}
