@@ -20,12 +20,14 @@ pub mod clouds;
 pub mod cluster;
 pub mod conformance;
 pub mod desk;
+pub mod formats;
 pub mod gateway;
 pub mod google;
 pub mod install;
 pub mod kubernetes;
 pub mod manifest;
 pub mod manifest_builder;
+pub mod mock;
 pub mod npm;
 pub mod picky;
 pub mod ports;
@@ -49,7 +51,7 @@ pub use process::Process;
 pub use simulator::Simulator;
 
 /// What has not happened by then never will. Far above what anything takes, since tests share a busy machine.
-/// Below the default request timeout of 60 s, so a test of a shorter timeout fails if the default applies instead.
+/// Below the shortest default timeout, 60 s, so a test of a shorter timeout fails if the default applies instead.
 pub const PATIENCE: Duration = Duration::from_secs(55);
 const POLL: Duration = Duration::from_millis(10);
 
