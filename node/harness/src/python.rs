@@ -18,6 +18,7 @@ const VENVS: &str = "test-venvs";
 /// An environment that is ready.
 pub struct Venv {
     python: PathBuf,
+    bytecode: PathBuf,
 }
 
 /// What a script needs to run.
@@ -35,24 +36,25 @@ impl Venv {
         let file = scripts().join("requirements").join(format!("{name}.txt"));
         let requirements =
             fs::read_to_string(&file).map_err(|error| format!("{}: {error}", file.display()))?;
-        let begin = |folder: &Path| run(Command::new("python3").args(["-m", "venv"]).arg(folder));
         let uv = made(&place(VENVS, "uv", UV)?, |folder| {
-            begin(folder)?;
+            run(Command::new("python3").args(["-m", "venv"]).arg(folder))?;
             run(Command::new(python(folder)).args(["-m", "pip", "install", UV]))
         })?;
         let venv = made(&place(VENVS, name, &requirements)?, |folder| {
-            begin(folder)?;
+            run(Command::new("python3").args(["-m", "venv", "--without-pip"]).arg(folder))?;
             let mut install = Command::new(uv.join("bin/uv"));
             install.args(["pip", "install", "--python"]).arg(python(folder)).arg("-r").arg(&file);
             run(&mut install)
         })?;
-        Ok(Self { python: python(&venv) })
+        Ok(Self { python: python(&venv), bytecode: venv.with_file_name("bytecode") })
     }
 
     /// The interpreter with a script of `tests/python`, not started yet.
     pub fn command(&self, script: &str) -> Command {
         let mut command = Command::new(&self.python);
-        command.arg(scripts().join(script)).env("PYTHONDONTWRITEBYTECODE", "1").env("PYTHONUNBUFFERED", "1");
+        command.arg(scripts().join(script)).env("PYTHONUNBUFFERED", "1");
+        // Bytecode is cached outside the repository: compiling a client library takes seconds.
+        command.env_remove("PYTHONDONTWRITEBYTECODE").env("PYTHONPYCACHEPREFIX", &self.bytecode);
         // Settings of the user's own for these clients would change what is tested.
         for (name, _) in env::vars_os() {
             let text = name.to_string_lossy();
