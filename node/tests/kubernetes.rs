@@ -118,6 +118,7 @@ async fn manifests_serve_from_kubectl_apply_to_kubectl_delete() {
              spec: {{parentRefs: [{{name: {gateway}}}], backendRefs: [{{name: tools, port: 80}}]}}\n"
         )
     };
+    kubernetes.apply("apiVersion: v1\nkind: Service\nmetadata: {name: tools}\nspec: {ports: [{port: 80}]}\n");
     let route_of_theirs = route("theirs", ("other", "other", "provider"));
     kubernetes.apply(&(theirs.to_owned() + &route_of_theirs + &tools("other") + &tools("tollgate")));
     answered(&gateway.client, "sim", 200).await;
