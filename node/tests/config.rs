@@ -228,18 +228,18 @@ async fn edits_take_effect_while_requests_go_on() {
     });
     for called in ["second", "third", "fourth"] {
         fs::write(gateway.file(), manifest(&simulator, called)).unwrap();
-        until(called, async || (simulator.asked(called).await > 0).then_some(())).await;
+        until(called, async || (simulator.asked(called).await > 16).then_some(())).await;
     }
     // As editors save: a new file in the place of the old.
     let aside = gateway.folder.path().join("manifest.yaml.new");
     fs::write(&aside, manifest(&simulator, "renamed")).unwrap();
     fs::rename(&aside, gateway.file()).unwrap();
     until("renamed", async || (simulator.asked("renamed").await > 0).then_some(())).await;
+    until("50 responses", async || (served.load(Ordering::Relaxed) > 50).then_some(())).await;
     going_on.store(false, Ordering::Relaxed);
     for client in clients {
         client.await.unwrap();
     }
-    assert!(served.load(Ordering::Relaxed) > 50, "too few to tell");
 }
 
 /// What is written in pieces takes effect as a whole: the half states in between never serve, although every one of
