@@ -197,7 +197,7 @@ fn mistyped(origin: &Origin<'_>, json: &Value, lines: &Lines) -> Option<Problem>
         let names: Vec<_> = kinds().iter().map(|known| known.kind).collect();
         let expected = format!("one of {}", names.join(", "));
         let is_short_form = json.get("apiVersion").is_none() && json["kind"].is_string();
-return is_short_form.then(|| origin.problem(lines, "kind", written("kind"), &expected));
+        return is_short_form.then(|| origin.problem(lines, "kind", written("kind"), &expected));
     };
     let origin = origin.named(intended.kind, json.get("metadata"));
     Some(if json["kind"] == intended.kind {

@@ -33,7 +33,7 @@ pub(super) fn place(world: &World, node: u64) {
         };
         match world.planted {
             Some(Planted::AcknowledgeBeforeDurable) => {
-                crate::planted::acknowledge_before_durable(&machine.log)
+                crate::planted::acknowledge_before_durable(&machine.log);
             }
             Some(Planted::SnapshotUnsynced) => machine.snapshots.forget_syncs(),
             Some(Planted::NoDeduplication | Planted::IdUsedAgain) | None => {}

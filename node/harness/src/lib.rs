@@ -10,7 +10,12 @@
 
 #![expect(clippy::unwrap_used, reason = "what can't be unwrapped fails the test")]
 #![expect(clippy::missing_panics_doc, reason = "a panic is how the harness fails a test")]
-#![expect(missing_docs, clippy::return_self_not_must_use, reason = "public to this workspace's tests only")]
+#![expect(
+    missing_docs,
+    clippy::new_without_default,
+    clippy::return_self_not_must_use,
+    reason = "public to this workspace's tests only"
+)]
 
 pub mod ask;
 pub mod canned;

@@ -204,7 +204,7 @@ pub(crate) async fn read(
     };
     let collected = tokio::time::timeout(BODY_TIMEOUT, arriving.collect(most, may_enter)).await;
     let body = collected.map_err(|_| Refusal::BodyTimeout { timeout: BODY_TIMEOUT })??;
-    let (body, held) = match encoding {
+    let (body, memory) = match encoding {
         Encoding::Identity => (body, arriving.held),
         Encoding::Gzip => {
             // A small body can expand to the limit: only authenticated callers may cause that work.
@@ -241,7 +241,7 @@ pub(crate) async fn read(
         door,
         body,
         peek,
-        _held: held,
+        _held: memory,
     })
 }
 
