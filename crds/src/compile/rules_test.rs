@@ -132,3 +132,22 @@ fn a_context_window_fallback_needs_an_ordinary_backend() {
     let (_, problems) = compiled(&["{backendRefs: [{name: b, contextWindowFallback: true}]}"]);
     assert_eq!(problems[0].field, "spec.rules[0].backendRefs");
 }
+
+#[test]
+fn the_models_of_a_rejected_route_do_not_fall_to_a_broader_rule() {
+    let route = |kind: &str, name: &str, rule: &str| {
+        format!(
+            "---\nkind: {kind}\nmetadata: {{name: {name}}}\nspec: {{parentRefs: [{{name: g}}], rules: [{{{rule}}}]}}\n"
+        )
+    };
+    let public = route("AIGatewayRoute", "public", "models: ['*', house-open]");
+    for private in [
+        route("AiGatewayRoute", "private", "models: ['house-*']"),
+        route("AIGatewayRoute", "private", "models: ['house-*', '*'], backendRef: []"),
+        route("AIGatewayRoute", "No_Name", "models: 'house-*'"),
+    ] {
+        let (snapshot, _) = compile(&parse("in.yaml", &[BASE, &public, &private].concat(), &|_| None).0);
+        let is_served = |model| snapshot.routes.find(0, "localhost", model, &HeaderMap::new()).is_some();
+        assert_eq!(["house-a", "house-open", "gpt-5"].map(is_served), [false, true, true], "{private}");
+    }
+}

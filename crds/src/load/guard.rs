@@ -1,5 +1,5 @@
 //! What is left of a rejected document whose absence would be unsafe: a policy still protects its targets, a Budget refuses the
-//! requests that it covers, and a Consumer makes callers need a key.
+//! requests that it covers, a route keeps its models from broader rules, and a Consumer makes callers need a key.
 //!
 //! Such a document is known by what can still be read of it. It may have a wrong version, no name, or be no YAML at all
 //! because half of it was written.
@@ -19,7 +19,7 @@ const CONSUMER: &str = "Consumer";
 pub(super) fn of_object(origin: &Origin<'_>, json: &Value, lines: Lines) -> Option<Loaded> {
     let kind = intended::kind(json).map(|intended| intended.kind).or(is_consumer(json).then_some(CONSUMER))?;
     let resource = match kind {
-        CONSUMER | BUDGET => Resource::Rejected,
+        CONSUMER | BUDGET | "AIGatewayRoute" => Resource::Rejected,
         _ => Resource::RejectedPolicy(Box::new(RejectedPolicy::read(kind, json)?)),
     };
     let metadata = json.get("metadata").cloned().unwrap_or_default();
@@ -36,7 +36,7 @@ pub(super) fn of_object(origin: &Origin<'_>, json: &Value, lines: Lines) -> Opti
         name,
         json: json.clone(),
         metadata,
-        model_rules: Vec::new(),
+        models: Vec::new(),
         file,
         lines,
         written,
@@ -121,7 +121,7 @@ mod tests {
             ("kind: Budget",                                         "{limit: 1",              Some("Budget"),         ""),
             ("kind: Comsumer",                                       "{apiKeys: [{key: sk-1}]}", Some("Consumer"),     "kind"),
             ("kind: securitypolicy",                                 "{}",                     Some("SecurityPolicy"), "kind"),
-            ("kind: AiGatewayRoute",                                 "{}",                     None,                   "kind"),
+            ("kind: AiGatewayRoute",                                 "{}",                     Some("AIGatewayRoute"), "kind"),
             ("kind: Teapot",                                         "{}",                     None,                   "kind"),
         ];
         for (head, spec, kind, field) in rows {

@@ -22,7 +22,7 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use crate::problem::{Place, Problem, Severity};
-use crate::resources::{Metadata, Resource, kinds};
+use crate::resources::{HttpHeaderMatch, Metadata, Resource, kinds};
 use crate::snapshot::{MatchSyntax, ResourceName};
 
 use lines::Lines;
@@ -42,8 +42,8 @@ pub struct Loaded {
     /// The object with variables replaced, as JSON. Contains secrets where the resource does.
     pub json: Value,
     pub(crate) metadata: Metadata,
-    /// The indexes of the rules that were written with `models`.
-    model_rules: Vec<usize>,
+    /// For each rule of a route, the names that were written in `models`.
+    models: Vec<Vec<String>>,
     file: String,
     lines: Lines,
     written: Written,
@@ -140,7 +140,16 @@ fn read_document(document: &Document<'_>, variables: Variables<'_>) -> (Vec<Load
 impl Loaded {
     /// How the matches of an AIGatewayRoute's rule were written.
     pub(crate) fn match_syntax(&self, rule: usize) -> MatchSyntax {
-        if self.model_rules.contains(&rule) { MatchSyntax::Models } else { MatchSyntax::Headers }
+        if self.models.get(rule).is_some_and(|names| !names.is_empty()) {
+            MatchSyntax::Models
+        } else {
+            MatchSyntax::Headers
+        }
+    }
+
+    /// What its `models` stand for, even if it is rejected.
+    pub(crate) fn model_matches(&self) -> impl Iterator<Item = HttpHeaderMatch> {
+        self.models.iter().flatten().filter_map(|name| serde_json::from_value(short::header(name)).ok())
     }
 
     /// Whether it is an object of an API server, where all that it names is to be found.

@@ -98,14 +98,14 @@ fn load_one(
     loaded: &mut Vec<Loaded>,
     problems: &mut Vec<Problem>,
 ) {
-    let model_rules = short::model_rules(&json);
+    let models = if origin.written.variables.is_some() { short::models(&json) } else { Vec::new() };
     if origin.written.variables.is_some() {
         short::complete(&mut json, &lines);
     }
     let Identified { origin: named, known, metadata, fields } = match identify(origin, &json, &lines) {
         Ok(identified) => identified,
         Err(faults) => {
-            loaded.extend(guard::of_object(origin, &json, lines));
+            loaded.extend(guard::of_object(origin, &json, lines).map(|left| Loaded { models, ..left }));
             // What variables left behind is not worth more problems.
             return problems.extend(faults.into_iter().filter(|_| origin.sound));
         }
@@ -125,7 +125,7 @@ fn load_one(
     };
     let name = ResourceName { namespace, name: metadata.name.clone() };
     let (kind, file, written) = (known.definition.kind, origin.file.to_owned(), origin.written.clone());
-    loaded.push(Loaded { resource, kind, name, json, metadata, model_rules, file, lines, written });
+    loaded.push(Loaded { resource, kind, name, json, metadata, models, file, lines, written });
 }
 
 /// An object of a kind that is served, with a name.

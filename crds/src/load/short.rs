@@ -42,10 +42,16 @@ pub(super) fn complete(object: &mut Value, lines: &Lines) {
     }
 }
 
-/// The indexes of the rules that have `models`. Call it before [`complete`], which replaces the field.
-pub(super) fn model_rules(object: &Value) -> Vec<usize> {
-    let rules = object["spec"]["rules"].as_array().into_iter().flatten().enumerate();
-    rules.filter(|(_, rule)| rule.get("models").is_some()).map(|(index, _)| index).collect()
+/// The names in each rule's `models`. Call it before [`complete`], which replaces the field.
+pub(super) fn models(object: &Value) -> Vec<Vec<String>> {
+    let names =
+        |rule: &Value| listed(&rule["models"]).iter().filter_map(Value::as_str).map(str::to_owned).collect();
+    listed(&object["spec"]["rules"]).iter().map(names).collect()
+}
+
+/// A single value is a list of one.
+fn listed(value: &Value) -> &[Value] {
+    value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice)
 }
 
 fn items<'a>(of: &'a mut Map<String, Value>, name: &str) -> impl Iterator<Item = &'a mut Map<String, Value>> {
@@ -59,7 +65,7 @@ fn rule(rule: &mut Map<String, Value>) {
             backend.insert("modelNameOverride".to_owned(), model);
         }
     }
-    let models = rule.get("models").and_then(Value::as_array);
+    let models = rule.get("models").map(listed);
     let texts: Option<Vec<&str>> = models.and_then(|models| models.iter().map(Value::as_str).collect());
     let Some(texts) = texts.filter(|texts| !texts.is_empty() && !rule.contains_key("matches")) else {
         return;
@@ -70,7 +76,7 @@ fn rule(rule: &mut Map<String, Value>) {
 }
 
 /// `*` stands for any run of characters, as in budgets.
-fn header(model: &str) -> Value {
+pub(super) fn header(model: &str) -> Value {
     if !model.contains('*') {
         return json!({"name": MODEL_HEADER, "value": model});
     }

@@ -27,6 +27,8 @@ pub struct RouteTable {
     /// What callers may have to prove at each door; None: nothing.
     guards: HashMap<Door, Vec<Option<Arc<Access>>>>,
     rules: Vec<Arc<Rule>>,
+    /// See [`TableBuilder::withhold`].
+    withheld: Vec<(Specificity, ValueMatch)>,
     #[cfg(test)]
     pub(crate) looked_at: std::sync::atomic::AtomicUsize,
 }
@@ -85,6 +87,7 @@ pub(crate) struct NewEntry {
 #[derive(Debug, Default)]
 pub(crate) struct TableBuilder {
     entries: Vec<NewEntry>,
+    withheld: Vec<(Specificity, ValueMatch)>,
     rules: Vec<Arc<Rule>>,
 }
 
@@ -122,7 +125,11 @@ impl RouteTable {
                 }
             }
             if let Some(best) = best {
-                return Some(&best.rule);
+                let is_withheld = self.withheld.iter().any(|(specificity, name)| {
+                    best.specificity.is_some_and(|best| specificity.overrides(best))
+                        && name.fits(model.as_bytes())
+                });
+                return (!is_withheld).then_some(&best.rule);
             }
         }
         None
@@ -221,10 +228,18 @@ impl TableBuilder {
         self.entries.push(entry);
     }
 
+    /// Keeps the models of rejected routes from broader rules: a typo must not send private prompts to a public provider.
+    pub(crate) fn withhold(&mut self, models: impl Iterator<Item = HeaderMatch>) {
+        for model in models {
+            let specificity = Specificity::of(std::slice::from_ref(&model), MatchSyntax::Models);
+            self.withheld.extend(specificity.zip(Some(model.value)));
+        }
+    }
+
     /// Ranks everything. The sort is stable, so that equals stay in the order in which they came.
     pub(crate) fn build(mut self) -> RouteTable {
         self.entries.sort_by_key(|entry| std::cmp::Reverse(entry.headers.len()));
-        let mut table = RouteTable { rules: self.rules, ..RouteTable::default() };
+        let mut table = RouteTable { rules: self.rules, withheld: self.withheld, ..RouteTable::default() };
         for (rank, entry) in self.entries.into_iter().enumerate() {
             insert(&mut table, rank, entry);
         }
