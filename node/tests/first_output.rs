@@ -70,6 +70,7 @@ fn script(request: &Request<Bytes>, wait: Step) -> Script {
         "thinks" => Script::stream(events).with(1, wait),
         "pauses" => Script::stream(events).with(2, wait),
         "no-headers" => Script::stream(events).with(0, wait),
+        "error-body" => Script::json(200, OVERLOADED),
         "too-long" => Script::json(400, TOO_LONG),
         "too-long-event" => ends_with(TOO_LONG).with(1, pause),
         status if let Ok(status) = status.parse() => Script {
@@ -135,6 +136,7 @@ async fn clients_get_keep_alives_and_failover_goes_on_behind_them() {
             assert!(response.events().iter().filter(|event| event.name == "message_start").count() <= 1);
         } else {
             assert!(response.events().last().unwrap().data.contains("not now"), "{response:?}");
+            assert_eq!(response.events()[0].name == "response.created", client == Format::Responses);
             assert_eq!(setup.gateway.logged(&response).await["attempts"], 2);
         }
     }
@@ -205,4 +207,14 @@ async fn a_context_window_fallback_gets_long_prompts_and_nothing_else() {
         setup.gateway.send(&Ask::chat(model)).await.expect(400);
         assert_eq!(setup.mock.take_requests().len(), 1, "{model}");
     }
+}
+
+#[tokio::test]
+async fn an_error_with_status_200_and_an_unsupported_field_go_to_the_fallback() {
+    let setup = Setup::start().await;
+    for stream in [false, true] {
+        assert_eq!(setup.served(Format::Chat, "gpt/error-body", stream).await, "spare");
+    }
+    let with_stop = Ask::messages("gpt/gpt-5").with("stop_sequences", ["end"]);
+    assert_eq!(Format::Messages.payload(&setup.gateway.send(&with_stop).await.expect(200)), "spare");
 }

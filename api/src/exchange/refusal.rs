@@ -18,7 +18,7 @@ const CONTEXT_OVERFLOW: &str = "context_length_exceeded";
 const PROMPT_TOO_LONG: &str = "prompt is too long";
 
 /// The same in the words of all upstreams, who name no code for it.
-const OVERFLOWS: [&str; 13] = [
+const OVERFLOWS: [&str; 14] = [
     PROMPT_TOO_LONG,
     "exceed context limit",
     "exceeds the context window",             // OpenAI Responses
@@ -31,6 +31,7 @@ const OVERFLOWS: [&str; 13] = [
     "longer than the model's context length", // SGLang
     "exceeds the available context size",     // llama.cpp
     "reduce the length of the messages",      // Groq
+    "maximum prompt length",                  // xAI
     "too many tokens: ",                      // Cohere
 ];
 

@@ -99,8 +99,8 @@ struct Failed {
     unwanted: Additions,
     /// Another backend, or the same one a moment later, may do better.
     again: Again,
-    /// The stream that ended with this error. The client gets it unchanged if there is no further attempt.
-    stream: Option<Box<Reply>>,
+    /// The response with status 200 that holds this error. The client gets it unchanged if there is no further attempt.
+    response: Option<Box<Reply>>,
 }
 
 /// What an upstream did for an attempt that failed.
@@ -147,8 +147,8 @@ pub(crate) async fn first_output(
             Err(refusal) => Failed::with(refusal, Again::Elsewhere),
         };
         let next = failover.next(index, failed.again);
-        if let (None, Some(stream)) = (next, failed.stream.take()) {
-            return Ok(*stream);
+        if let (None, Some(response)) = (next, failed.response.take()) {
+            return Ok(*response);
         }
         if let Some(spent) = &failed.spent {
             let counted = Counted { usage: **spent, aside: Aside::default(), certainty: Certainty::Reported };
@@ -188,7 +188,7 @@ async fn attempt(
     let answered = match one.carry_out(admission.manner()).await {
         Ok(reply) if reply.reading.mode() == Mode::Gather => one.gather(reply, admission).await,
         Ok(reply) if reply.reading.mode() == Mode::Stream => one.await_output(reply, admission).await,
-        answered => answered,
+        answered => answered.and_then(|reply| one.unless_error_body(reply)),
     };
     let Attempt { answered_as, further_keys, .. } = one;
     trail.attempts += further_keys.into_inner();
@@ -278,7 +278,15 @@ impl Attempt<'_> {
         let prepare = |has| {
             let manner = Manner { has, ..manner };
             let prepared = translate::prepare((self.accepted, body), &self.plan.rule, candidate, manner);
-            prepared.map_err(Failed::for_good)
+            prepared.map_err(|refusal| {
+                // Another backend may have the feature that this one lacks.
+                let again = if matches!(refusal, Refusal::Untranslatable(_)) {
+                    Again::Elsewhere
+                } else {
+                    Again::Never
+                };
+                Failed::with(refusal, again)
+            })
         };
         let prepared = prepare(upstream.has(self.gateway.elapsed_ms()))?;
         let may_lack = prepared.may_lack;
@@ -440,7 +448,7 @@ impl Failed {
     }
 
     const fn with(refusal: Refusal, again: Again) -> Self {
-        Self { refusal, spent: None, did: Did::Nothing, unwanted: Additions::NONE, again, stream: None }
+        Self { refusal, spent: None, did: Did::Nothing, unwanted: Additions::NONE, again, response: None }
     }
 
     /// The upstream may have been at it, if it had it.

@@ -7,6 +7,7 @@ use http::response::Parts;
 use http::{HeaderMap, HeaderValue, Response, header};
 use http_body_util::{BodyExt, Limited};
 use hyper::body::{Body as _, Frame};
+use tollgate_api::error::ApiError;
 use tollgate_api::exchange;
 use tollgate_api::exchange::{Mode, Replies, Reply as Reading};
 use tollgate_runtime::clock;
@@ -121,6 +122,18 @@ impl Attempt<'_> {
             None => reading.finish(ready),
         };
         read.map(|()| is_open).map_err(|error| self.broken(breaker, &error.message).half_way())
+    }
+
+    /// Some proxies report a failure as a JSON error with status 200.
+    pub(super) fn unless_error_body(&self, reply: Reply) -> Result<Reply, Failed> {
+        let seen = reply.reading.seen();
+        let is_error = seen.failed && seen.usage.is_none() && !seen.has_output();
+        let (true, Content::Whole(body), Some(taken)) = (is_error, &reply.content, &reply.taken) else {
+            return Ok(reply);
+        };
+        let failed =
+            self.error_event(&taken.breaker, taken.key.as_ref(), &ApiError::of_event(&body.concat()));
+        Err(Failed { response: Some(Box::new(reply)), ..failed })
     }
 
     fn reply(&self, head: Parts, reading: Reading, content: Content) -> Reply {

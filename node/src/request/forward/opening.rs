@@ -88,7 +88,7 @@ impl Attempt<'_> {
         admission.reported(seen);
         let is_billed = seen.complete && seen.usage.is_some_and(|usage| usage.total > 0);
         let failed = if is_billed { failed.half_way() } else { failed };
-        Err(Failed { stream: Some(Box::new(reply)), ..failed })
+        Err(Failed { response: Some(Box::new(reply)), ..failed })
     }
 }
 
