@@ -51,7 +51,8 @@ pub(in crate::dialects) fn fit(reasoning: &Reasoning, bounds: Bounds<'_>) -> Bud
         (own, cap) => own.or(cap),
     };
     let thinking = models::thinking(bounds.model);
-    let (mode, effort) = in_words_of(thinking, reasoning);
+    let (mode, effort) =
+        if models::never_thinks(bounds.model) { (None, None) } else { in_words_of(thinking, reasoning) };
     let effort = effort.map(|effort| models::effort(bounds.model, effort));
     match (mode, effort) {
         (Some(ReasoningMode::Budget(tokens)), effort) => {
@@ -185,5 +186,12 @@ mod tests {
             let expected = Budget { max_tokens, mode: fitted, effort: said };
             assert_eq!(budget, expected, "{model} {reasoning:?} {max_output:?} {cap:?}");
         }
+    }
+
+    #[test]
+    fn models_before_claude_3_7_get_no_thinking() {
+        let reasoning = Reasoning { effort: Some(Effort::Medium), ..Reasoning::default() };
+        let thinks = |model| fit(&reasoning, Bounds { model, max_output: None, cap: None }).thinks();
+        assert_eq!(["claude-3-5-haiku-20241022", "claude-3-7-sonnet-latest"].map(thinks), [false, true]);
     }
 }

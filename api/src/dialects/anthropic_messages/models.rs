@@ -92,6 +92,11 @@ pub(super) fn output_effort(model: &str, effort: Effort) -> Option<Effort> {
     }
 }
 
+/// Extended thinking came with Claude 3.7 Sonnet.
+pub(super) fn never_thinks(model: &str) -> bool {
+    model.contains("claude-3") && !is_any(model, &["claude-3-7", "claude-3.7"])
+}
+
 /// Whether `model` thinks where nobody says anything of it.
 pub(super) fn thinks_unasked(model: &str) -> bool {
     match thinking(model) {
