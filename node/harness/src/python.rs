@@ -84,7 +84,7 @@ impl Venv {
 }
 
 fn scripts() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/python")
+    Path::new(env!("CARGO_MANIFEST_DIR")).with_file_name("tests/python")
 }
 
 fn python(venv: &Path) -> PathBuf {
