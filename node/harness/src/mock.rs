@@ -148,7 +148,7 @@ impl Step {
         match self {
             Self::Data(data) => return Some(data),
             Self::Pause(pause) => tokio::time::sleep(pause).await,
-            Self::Gate(gate) => gate.wait().await,
+            Self::Gate(gate) => *gate.wait().await,
         }
         None
     }
