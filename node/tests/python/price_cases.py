@@ -6,6 +6,7 @@ in which providers report usage is in it.
 """
 
 import json
+import re
 from datetime import UTC, datetime
 from decimal import ROUND_HALF_EVEN, Decimal
 
@@ -20,6 +21,8 @@ AUDIO, IMAGES = (900, 300, 70), (800, 200, 90)
 # What a request has: input, read from a cache, written to one, of that for an hour, output, reasoning.
 SHORT = (9_001, 4_000, 2_000, 500, 801, 333)
 LONG = (300_007, 100_000, 50_000, 7, 1_003, 0)
+# The gateway sends chat requests for these models to the Responses API.
+RESPONSES_ONLY = re.compile(r"^(codex-|computer-use|gpt-daybreak)|^(gpt|o\d).*-(pro|codex|cyber|rosalind|deep|law|healthcare)\b")
 
 
 def chat(model, counts):
@@ -164,6 +167,9 @@ def main():
                 for counts in (SHORT, LONG)[: 1 if at else 2]:
                     answer = body(name, counts)
                     _, usage = extracts.extract_usage(answer, api_flavor=flavor)
+                    if body is chat and RESPONSES_ONLY.search(name.split("openai.")[-1]):
+                        answer = responses(name, counts)
+                        _, usage = extracts.extract_usage(answer, api_flavor="responses")
                     if provider_id == "openai" and "-search-" in name:
                         usage.web_searches = 1  # They search for each answer, and never say so.
                     price = model.calc_price(usage, provider, genai_request_timestamp=NOW)
