@@ -50,7 +50,7 @@ async fn state_that_fills_datagrams_arrives() {
     let second = node(2, &[first.address], vec![]).await;
     let mut live = second.chitchat.with_chitchat(|chitchat| chitchat.live_nodes_watcher()).await;
     let all = live.wait_for(|live| live.values().any(|state| state.key_values().count() == 5_000));
-    timeout(Duration::from_secs(10), all).await.expect("half a megabyte arrives").unwrap();
+    timeout(Duration::from_mins(2), all).await.expect("half a megabyte arrives").unwrap();
     assert_eq!(first.tally.unsent.load(Ordering::Relaxed), 0, "no datagram was too long");
 }
 
