@@ -131,8 +131,12 @@ fn read_content(
     }
     *open_calls = calls;
     match content["role"].as_str() {
-        Some("user") => ask.after_tool = responses > 0,
-        Some("model") => check_signatures(model, parts)?,
+        Some("user") => ask.after_tool |= responses > 0,
+        Some("model") => {
+            check_signatures(model, parts)?;
+            // All user contents after this one are one turn: a reminder may follow the question or the results.
+            (ask.question, ask.after_tool) = (String::new(), false);
+        }
         Some(_) | None => return Err(ApiError::field("contents", "the role user or model")),
     }
     let mut said = String::new();
@@ -152,7 +156,7 @@ fn read_content(
         }
     }
     if content["role"] == "user" && !said.is_empty() {
-        ask.question = said;
+        ask.question = format!("{} {said}", ask.question).trim_start().to_owned();
     }
     Ok(())
 }
