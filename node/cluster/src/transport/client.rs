@@ -151,8 +151,13 @@ impl Peers {
             grpc.ready().await.map_err(|error| Status::from_error(error.into()))?;
             grpc.unary(request, PathAndQuery::from_static(method.path()), Raw).await
         };
+        let started = tokio::time::Instant::now();
         match timeout(within, answer).await {
             Ok(Ok(answer)) => Ok(answer.into_inner()),
+            // gRPC's own timer has the same length and may fire first.
+            Ok(Err(status)) if status.code() == tonic::Code::Cancelled && started.elapsed() >= within => {
+                Err(CallError::TimedOut { within })
+            }
             Ok(Err(status)) => Err(CallError::of(&status)),
             Err(_elapsed) => Err(CallError::TimedOut { within }),
         }
