@@ -156,7 +156,10 @@ fn read_content(
         }
     }
     if content["role"] == "user" && !said.is_empty() {
-        ask.question = format!("{} {said}", ask.question).trim_start().to_owned();
+        if !ask.question.is_empty() {
+            ask.question.push(' ');
+        }
+        ask.question.push_str(said.trim_start());
     }
     Ok(())
 }
