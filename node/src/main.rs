@@ -6,7 +6,6 @@
 mod admin;
 mod commands;
 mod config;
-mod gateway;
 mod history;
 mod identity;
 mod kubernetes;
@@ -17,7 +16,7 @@ mod request;
 mod settings;
 mod shared_health;
 mod telemetry;
-mod tools;
+mod usage_stats;
 mod wiring;
 
 use std::process::ExitCode;

@@ -22,8 +22,8 @@ use tollgate_runtime::stop::told_to_stop;
 
 use crate::admin::starting::{Awaited, Starting};
 use crate::kubernetes::{Entry, JoinSecret};
-use crate::quota::AllHabits;
 use crate::settings::{DEFAULT_CLUSTER, Run};
+use crate::usage_stats::AllHabits;
 
 /// Consensus, gossip and the wallet's task share these.
 const THREADS: usize = 2;

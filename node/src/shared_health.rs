@@ -11,7 +11,7 @@ use tollgate_cluster::gossip::health::Verdicts;
 use tollgate_runtime::clock;
 use tollgate_upstream::Breakers;
 
-use crate::gateway::Gateway;
+use crate::request::gateway::Gateway;
 
 /// Between two looks at the breakers.
 const LOOK: Duration = Duration::from_millis(100);

@@ -26,19 +26,19 @@ use tollgate_upstream::retry::RetryBudget;
 use crate::admin::starting::Starting;
 use crate::admin::{self, Admin};
 use crate::config::{self, Config, Follower, Given, Store, environment};
-use crate::gateway::{Gateway, Limits};
 use crate::history::History;
 use crate::identity::key_sets::KeySets;
 use crate::kubernetes;
 use crate::listen::{self, Address, Lobby};
 use crate::member::Member;
 use crate::request::accept::body_memory::BodyMemory;
+use crate::request::gateway::{Gateway, Limits};
 use crate::request::mcp::McpState;
+use crate::request::mcp::stdio;
 use crate::settings::Run;
 use crate::shared_health;
 use crate::telemetry::metrics::{Gauges, Metrics};
 use crate::telemetry::{AccessLog, Sink, Telemetry};
-use crate::tools;
 
 /// Why a node has ended.
 pub(crate) enum Ended {
@@ -175,7 +175,7 @@ impl Node {
         };
         member.runtime().spawn(config::budgets::keep(config.clone(), Arc::clone(&member)));
         member.runtime().spawn(config::endings::tell(config.clone()));
-        member.runtime().spawn(tools::run(settings.files()));
+        member.runtime().spawn(stdio::run(settings.files()));
         let history = Arc::new(History::start(settings, &member, config.clone())?);
         let telemetry =
             Telemetry::new(metrics, access_log(settings, &gauges)?, Arc::clone(&history.incidents))?;

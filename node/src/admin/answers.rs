@@ -127,7 +127,7 @@ pub(super) fn metrics(admin: &Admin) -> Answer {
     let member = &admin.gateway.member;
     figures::observe(&member.node, &member.wallet);
     let body =
-        Bytes::from(admin.prometheus.render() + &crate::telemetry::budgets::render(&admin.gateway.history));
+        Bytes::from(admin.prometheus.render() + &super::budget_metrics::render(&admin.gateway.history));
     typed(StatusCode::OK, "text/plain; version=0.0.4; charset=utf-8", body)
 }
 

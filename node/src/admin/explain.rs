@@ -22,7 +22,7 @@ use tollgate_ratelimit::window::Window;
 
 use super::answers::{Denied, value};
 use super::{Admin, Answer, forecast};
-use crate::quota::ANONYMOUS;
+use crate::identity::consumer::ANONYMOUS;
 
 const MOST_BYTES: usize = 64 << 10;
 

@@ -3,6 +3,7 @@
 
 mod answers;
 pub(crate) mod audit;
+mod budget_metrics;
 mod budgets;
 mod entries;
 mod explain;
@@ -35,7 +36,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, watch};
 
 use crate::config::Store;
-use crate::gateway::Gateway;
+use crate::request::gateway::Gateway;
 use crate::telemetry::metrics::Gauges;
 
 /// After an accept failed for lack of something, give it time to come back.

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 use std::{fs, io};
 
-use crate::tools;
+use super::mcp_servers;
 
 /// A manifest larger than this is a mistake, not a manifest.
 const LIMIT_BYTES: u64 = 64 * 1024 * 1024;
@@ -22,7 +22,7 @@ pub(crate) struct File {
 /// Reads every file named by `paths`. A folder stands for the `.yaml`, `.yml` and `.json` files in it, by name.
 /// A path that is not there is an error of that file: the others load. A list of servers of tools is read as what it stands for.
 pub(crate) fn read(paths: &[PathBuf]) -> Vec<File> {
-    let stands_for = |text: String| tools::manifests(&text).unwrap_or(Ok(text));
+    let stands_for = |text: String| mcp_servers::manifests(&text).unwrap_or(Ok(text));
     let files = read_as_is(paths).into_iter();
     files.map(|File { path, text }| File { path, text: text.and_then(stands_for) }).collect()
 }

@@ -20,6 +20,7 @@ mod files;
 mod follow;
 mod implied;
 mod keeper;
+pub(crate) mod mcp_servers;
 pub(crate) mod plan;
 pub(crate) mod revision;
 mod settling;

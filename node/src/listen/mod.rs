@@ -20,7 +20,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, watch};
 
 use crate::config::Active;
-use crate::gateway::Gateway;
+use crate::request::gateway::Gateway;
 
 use tls::Certificates;
 use tollgate_runtime::tasks::Spawner;

@@ -8,11 +8,9 @@ use tollgate_ratelimit::ledger::rows::Column;
 use tollgate_ratelimit::price::Most;
 use tollgate_ratelimit::searches::Searches;
 
-use super::habits::{AllHabits, Habits};
 use super::shares::Shares;
-
-/// Under which the ledger books callers who proved nothing.
-pub(crate) const ANONYMOUS: &str = "anonymous";
+use crate::identity::consumer::{ANONYMOUS, key_name};
+use crate::usage_stats::{AllHabits, Habits};
 
 /// Tokens and searches that cost something at any price.
 const MANY: u64 = 1 << 40;
@@ -62,11 +60,6 @@ impl Account {
 pub(crate) fn is_free(price: &Price) -> bool {
     let searches = Searches { web: MANY, files: MANY };
     price.prices.bound(&Most { input: MANY, output: MANY, searches, has_media: true }) == 0
-}
-
-/// The name of a key within its consumer. Clients of a policy have no other name than that of their key, so theirs is none.
-pub(crate) fn key_name<'k>(consumer: &str, key: Option<&'k str>) -> Option<&'k str> {
-    key?.strip_prefix(consumer)?.strip_prefix('/')
 }
 
 fn row_key(consumer: &str, facts: &RequestFacts<'_>, Booking { hour, region }: Booking<'_>) -> RowKey {

@@ -8,7 +8,7 @@ use hashbrown::{DefaultHashBuilder, HashTable};
 use tollgate_crds::{Consumer, PriceTable, RequestFacts};
 
 use super::account::{Account, Booking};
-use super::habits::AllHabits;
+use crate::usage_stats::AllHabits;
 
 /// Calls that are remembered; past it, all are forgotten.
 const MOST_CALLS: usize = 20_000;

@@ -10,31 +10,16 @@
 
 pub(crate) mod accept;
 mod admit;
-mod afterwards;
-mod bill;
-mod budget_state;
-mod cors;
-mod door;
 pub(crate) mod forward;
-mod grow;
-mod held;
-mod hold;
-mod hop;
+pub(crate) mod gateway;
 mod identify;
-mod length;
 pub(crate) mod mcp;
 mod meter;
-mod models;
-mod pass;
-mod path;
 pub(crate) mod refusal;
 mod route;
 mod settle;
 pub(crate) mod stream;
-pub(crate) mod trail;
 mod translate;
-mod unpaid;
-mod weight;
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -43,23 +28,22 @@ use http::Response;
 use tollgate_crds::Door;
 
 use crate::config::Active;
-use crate::gateway::Gateway;
-use accept::{Asked, Called, Incoming, Reading};
-pub(crate) use identify::Consumer;
+use crate::request::gateway::Gateway;
+use crate::telemetry::context::Trail;
+use accept::{Asked, Called, Incoming, Reading, cors};
 use refusal::Refusal;
 use stream::ReplyBody;
-use trail::Trail;
 
 /// Answers one request. It never fails: a refusal is an answer too, in the client's own dialect.
 pub(crate) async fn answer(gateway: &Arc<Gateway>, mut incoming: Incoming) -> Response<ReplyBody> {
-    path::make_plain(incoming.request.uri_mut());
+    accept::path::make_plain(incoming.request.uri_mut());
     let asked = accept::asked(&incoming.request);
     let dialect = accept::dialect(&asked, incoming.request.headers());
-    let mut trail = Trail::begin(&gateway.telemetry, &incoming, dialect);
+    let mut trail = Trail::begin(&gateway.telemetry, &incoming.request, incoming.peer, dialect);
     trail.span = gateway.telemetry.begin_span(incoming.request.headers_mut());
 
     let config = gateway.config.latest(); // One snapshot for the whole request.
-    let door = door::door(&config, &incoming);
+    let door = accept::listener::door(&config, &incoming);
     let active = Arc::clone(&config);
     let page = cors::of(&active, door.as_ref().ok().copied().flatten(), incoming.request.headers());
     let answered = match door {
@@ -70,8 +54,8 @@ pub(crate) async fn answer(gateway: &Arc<Gateway>, mut incoming: Incoming) -> Re
         {
             Ok(page.answer())
         }
-        Ok(Some(door)) if pass::takes(&config, door, &incoming, &asked) => {
-            Box::pin(pass::on(gateway, (config, door), incoming, &mut trail)).await
+        Ok(Some(door)) if forward::proxy::takes(&config, door, &incoming, &asked) => {
+            Box::pin(forward::proxy::on(gateway, (config, door), incoming, &mut trail)).await
         }
         Ok(door) => match asked {
             Ok(Asked::Model(called)) => {
@@ -79,7 +63,7 @@ pub(crate) async fn answer(gateway: &Arc<Gateway>, mut incoming: Incoming) -> Re
                 serve(gateway, (config, door), incoming, called, &mut trail).await
             }
             Ok(Asked::Models { one, .. }) => {
-                models::list(gateway, (&config, door), incoming, (dialect, one.as_deref())).await
+                route::models::list(gateway, (&config, door), incoming, (dialect, one.as_deref())).await
             }
             Err(refusal) => Err(refusal),
         },

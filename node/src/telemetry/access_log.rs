@@ -12,8 +12,8 @@ use std::time::Duration;
 use metrics::Counter;
 use tollgate_runtime::workers;
 
+use super::context::Trail;
 use super::line;
-use crate::request::trail::Trail;
 
 const SHARDS: usize = 8;
 /// Written out this often; a line is never older than this.

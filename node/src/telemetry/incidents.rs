@@ -3,10 +3,10 @@
 use tollgate_ledger::incidents::Incident;
 use tollgate_runtime::clock;
 
+use super::context::{End, Trail};
 use super::refusals::beginning;
-use crate::quota::key_name;
-use crate::request::Consumer;
-use crate::request::trail::{End, Trail};
+use crate::identity::consumer::Consumer;
+use crate::identity::consumer::key_name;
 
 /// None for a request that the first backend answered whole, or until its client left.
 pub(super) fn of(trail: &Trail) -> Option<Incident> {

@@ -9,8 +9,8 @@ use serde::Serialize;
 use tollgate_ratelimit::{Certainty, Usage};
 use tollgate_runtime::clock;
 
-use crate::request::Consumer;
-use crate::request::trail::Trail;
+use super::context::Trail;
+use crate::identity::consumer::Consumer;
 
 /// Adds the line of `trail`. Fields without a value are left out.
 pub(super) fn write(buffer: &mut Vec<u8>, trail: &Trail) {

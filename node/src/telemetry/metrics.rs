@@ -14,9 +14,9 @@ use metrics::{Counter, Gauge, Histogram, Key, KeyName, Label, Level, Metadata, R
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle, PrometheusRecorder};
 use tollgate_cluster::figures;
 
+use super::context::{End, Trail};
 use super::kubernetes::{OfKind, OfKubernetes};
 use super::tools;
-use crate::request::trail::{End, Trail};
 
 const TOKEN_USAGE: &str = "gen_ai.client.token.usage";
 const REQUEST_DURATION: &str = "gen_ai.server.request.duration";
@@ -42,22 +42,22 @@ const COST: &str = "tollgate.cost.nano_usd";
 pub(super) const SPANS_DROPPED: &str = "tollgate.traces.spans_dropped";
 
 // Read from the state at each scrape, with their descriptions.
-pub(super) const BUDGET_LIMIT: (&str, &str) =
+pub(crate) const BUDGET_LIMIT: (&str, &str) =
     ("tollgate.budget.limit", "What a bucket may spend in its window.");
-pub(super) const BUDGET_SPENT: (&str, &str) = ("tollgate.budget.spent", "What it has spent.");
-pub(super) const BUDGET_LEFT: (&str, &str) =
+pub(crate) const BUDGET_SPENT: (&str, &str) = ("tollgate.budget.spent", "What it has spent.");
+pub(crate) const BUDGET_LEFT: (&str, &str) =
     ("tollgate.budget.left", "What it has not spent, leases included.");
-pub(super) const BUDGET_FORECAST: (&str, &str) =
+pub(crate) const BUDGET_FORECAST: (&str, &str) =
     ("tollgate.budget.forecast", "What it will have spent by the window's end, at its recent pace.");
-pub(super) const WARNINGS_WAITING: (&str, &str) =
+pub(crate) const WARNINGS_WAITING: (&str, &str) =
     ("tollgate.budget.warnings_waiting", "Warnings that the webhook has not taken yet.");
-pub(super) const LEDGER_ROWS: (&str, &str) = ("tollgate.ledger.rows", "Rows of the ledger in memory.");
-pub(super) const VOLUMES: (&str, &str) = ("tollgate.ledger.volumes", "Volumes that the cluster has closed.");
-pub(super) const VOLUMES_MISSING: (&str, &str) =
+pub(crate) const LEDGER_ROWS: (&str, &str) = ("tollgate.ledger.rows", "Rows of the ledger in memory.");
+pub(crate) const VOLUMES: (&str, &str) = ("tollgate.ledger.volumes", "Volumes that the cluster has closed.");
+pub(crate) const VOLUMES_MISSING: (&str, &str) =
     ("tollgate.ledger.volumes_missing", "Volumes that this node should have and lacks.");
-pub(super) const VOLUMES_UNEXPORTED: (&str, &str) =
+pub(crate) const VOLUMES_UNEXPORTED: (&str, &str) =
     ("tollgate.ledger.volumes_unexported", "Volumes that this node has not exported yet.");
-pub(super) const INCIDENTS_DROPPED: (&str, &str) =
+pub(crate) const INCIDENTS_DROPPED: (&str, &str) =
     ("tollgate.incidents.dropped", "Incidents that found no room.");
 
 /// Powers of four, 1 to 4^13 (OpenTelemetry's advice for token counts).
@@ -368,7 +368,7 @@ impl Metrics {
     }
 }
 
-pub(super) static METADATA: Metadata<'static> = Metadata::new("tollgate", Level::INFO, None);
+pub(crate) static METADATA: Metadata<'static> = Metadata::new("tollgate", Level::INFO, None);
 
 impl Instruments {
     fn register(recorder: &PrometheusRecorder, labels: &Labels<&str>) -> Self {

@@ -1,13 +1,14 @@
 //! What the node tells of itself: one access-log line and one set of metrics a request, written when it is over.
 
 mod access_log;
-pub(crate) mod budgets;
+pub(crate) mod context;
 mod incidents;
 pub(crate) mod kubernetes;
 mod line;
 pub(crate) mod metrics;
+pub(crate) mod pace;
 mod refusals;
-mod tools;
+pub(crate) mod tools;
 mod traces;
 pub(crate) mod unpriced;
 
@@ -16,7 +17,7 @@ use std::sync::Arc;
 use http::HeaderMap;
 use tollgate_ledger::incidents::Incidents;
 
-use crate::request::trail::Trail;
+use crate::telemetry::context::Trail;
 
 pub(crate) use access_log::{AccessLog, Sink};
 pub(crate) use refusals::Refusals;

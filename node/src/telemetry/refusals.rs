@@ -9,8 +9,8 @@ use std::sync::{Mutex, PoisonError};
 use serde::Serialize;
 use tollgate_runtime::clock;
 
-use crate::request::Consumer;
-use crate::request::trail::{End, Trail};
+use super::context::{End, Trail};
+use crate::identity::consumer::Consumer;
 
 /// Of one consumer; its older ones make room.
 const MOST_OF_ONE: usize = 100;

@@ -6,9 +6,8 @@ use std::time::Duration;
 use metrics::{Key, KeyName, Label, Recorder};
 use metrics_exporter_prometheus::PrometheusRecorder;
 
+use super::context::{End, Trail};
 use super::metrics::METADATA;
-use crate::request::mcp::Said;
-use crate::request::trail::{End, Trail};
 
 pub(super) const DURATION: &str = "mcp.request.duration";
 const METHODS: &str = "mcp.method.count";
@@ -49,6 +48,17 @@ const KNOWN: [&str; 25] = [
     "tools/list",
     "response",
 ];
+
+/// What a client told servers of tools, for metrics and logs.
+#[derive(Debug, Default)]
+pub(crate) struct Said {
+    /// Such as `tools/call`; `response` where it answers a server.
+    pub(crate) method: String,
+    /// Notices of progress that came back.
+    pub(crate) progress: u64,
+    /// What each side can do, where a session began.
+    pub(crate) capabilities: Vec<(&'static str, String)>,
+}
 
 pub(super) fn describe(recorder: &PrometheusRecorder) {
     for (name, text) in DESCRIPTIONS {

@@ -13,8 +13,8 @@ use tollgate_ledger::outbound::Receiver;
 use tollgate_ledger::threads;
 
 use self::span::{Span, attribute};
+use super::context::Trail;
 use super::metrics::SPANS_DROPPED;
-use crate::request::trail::Trail;
 
 const TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
 const SEND_EVERY: Duration = Duration::from_millis(500);

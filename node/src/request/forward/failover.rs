@@ -10,9 +10,9 @@ use tollgate_upstream::Upstream;
 use tollgate_upstream::choice::{self, Readiness, Standing};
 
 use super::Again;
-use crate::gateway::Gateway;
 use crate::request::accept::Accepted;
 use crate::request::admit::Admission;
+use crate::request::gateway::Gateway;
 use crate::request::route::Plan;
 
 /// Attempts after the first, unless a policy sets the number.

@@ -13,7 +13,7 @@ use tollgate_upstream::answer::{Answer, Broken};
 
 use super::{Attempt, Content, Failed, Reply, within};
 use crate::request::admit::Admission;
-use crate::request::grow::Funds;
+use crate::request::admit::Funds;
 use crate::request::meter;
 
 /// What comes next.

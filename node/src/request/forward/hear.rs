@@ -18,8 +18,8 @@ use tollgate_upstream::retry::pause_asked;
 
 use super::prove::Call;
 use super::{Attempt, COLLECT_LIMIT, Content, Did, Failed, Reply, within};
-use crate::request::hop;
 use crate::request::translate::Prepared;
+use crate::request::translate::hop;
 
 /// Answers in text are shorter.
 const SHORT: usize = 256 * 1024;

@@ -20,7 +20,7 @@ use super::state::{Leg, Session};
 use super::visit::{SESSION, Visit, text};
 use crate::request::refusal::Refusal;
 use crate::request::stream::ReplyBody;
-use crate::request::trail::Trail;
+use crate::telemetry::context::Trail;
 
 /// Of what a client says that it can do, if a session's id has to carry it.
 const LONGEST_CAPABILITIES: usize = 2_048;

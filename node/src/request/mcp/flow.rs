@@ -19,7 +19,7 @@ use super::call::{LAST_EVENT, Letter, is_stream};
 use super::lists::Lists;
 use crate::request::admit::Admission;
 use crate::request::stream::BrokenOff;
-use crate::request::trail::{End, Trail};
+use crate::telemetry::context::{End, Trail};
 
 /// Proxies and load balancers give up on a silent connection after a minute or so.
 const BEAT: Duration = Duration::from_secs(20);

@@ -19,6 +19,7 @@ mod no;
 mod one;
 mod questions;
 mod state;
+pub(crate) mod stdio;
 mod talk;
 mod visit;
 
@@ -33,15 +34,16 @@ use tollgate_api::mcp::{
 };
 use tollgate_crds::{Door, HttpFound, McpPlace, Protocol};
 
+use super::accept::cors;
 use super::accept::{self, Accepted};
-use super::cors;
+use super::gateway::Gateway;
 use super::identify;
 use super::refusal::Refusal;
 use super::route::Plan;
 use super::stream::ReplyBody;
-use super::trail::Trail;
 use crate::config::Active;
-use crate::gateway::Gateway;
+use crate::telemetry::context::Trail;
+use crate::telemetry::tools::Said;
 pub(crate) use flow::Flow;
 use no::{No, Told, bare, json_response};
 use one::Parcel;
@@ -49,17 +51,6 @@ use questions::Questions;
 pub(crate) use state::McpState;
 use state::Session;
 use visit::{SESSION, VERSION, Visit, text};
-
-/// What a client told servers of tools, for metrics and logs.
-#[derive(Debug, Default)]
-pub(crate) struct Said {
-    /// Such as `tools/call`; `response` where it answers a server.
-    pub(crate) method: String,
-    /// Notices of progress that came back.
-    pub(crate) progress: u64,
-    /// What each side can do, where a session began.
-    pub(crate) capabilities: Vec<(&'static str, String)>,
-}
 
 /// Answers what an MCPRoute takes.
 pub(super) async fn answer(

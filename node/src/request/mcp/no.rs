@@ -8,7 +8,7 @@ use tollgate_api::mcp::{Fault, Message, REFUSED};
 
 use crate::request::refusal::Refusal;
 use crate::request::stream::ReplyBody;
-use crate::request::trail::{End, Trail};
+use crate::telemetry::context::{End, Trail};
 
 /// See the file's purpose.
 #[derive(Debug)]
@@ -60,7 +60,7 @@ impl No {
                 Fault::new(StatusCode::FORBIDDEN, REFUSED, what)
             }
             Self::Refused(refusal) => {
-                trail.refused(&refusal);
+                refusal.record(trail);
                 let reason = refusal.name();
                 let error = refusal.into_error();
                 let is_about_the_caller = matches!(

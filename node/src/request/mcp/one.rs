@@ -21,11 +21,11 @@ use super::state::Leg;
 use super::talk::{Given, Talk};
 use super::visit::{SESSION, Visit};
 use crate::request::admit::{self, Admission, Work};
-use crate::request::hop;
 use crate::request::meter::Counted;
 use crate::request::refusal::Refusal;
 use crate::request::stream::ReplyBody;
-use crate::request::trail::Trail;
+use crate::request::translate::hop;
+use crate::telemetry::context::Trail;
 
 /// Events that wait for a slow client.
 const TOLD: usize = 16;
@@ -78,7 +78,7 @@ impl Visit<'_> {
             held.failed(Work::Refused); // Whatever comes of it, it is a call.
             admission = Some(held);
         }
-        trail.attempt(&rule, 0, &self.accepted);
+        trail.attempt(&rule, 0, &self.accepted.peek.model);
         let mut leg = self.speaking(place).await?;
         let mut letter = self.passed(place, (&message, inner.as_ref()), &body, leg.as_ref());
         let mut call = Begun(admission);

@@ -11,8 +11,8 @@ use tollgate_crds::{McpAsked, McpCaller, McpRoute, McpServer, Verdict};
 
 use super::no::No;
 use super::state::{Leg, Session};
-use crate::gateway::Gateway;
 use crate::request::accept::Accepted;
+use crate::request::gateway::Gateway;
 use crate::request::route::Plan;
 
 pub(super) const SESSION: &str = "mcp-session-id";

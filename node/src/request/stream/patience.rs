@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use tokio::time::Sleep;
 
 /// When it ends, and what wakes us then.
-pub(in crate::request) struct Patience {
+pub(crate) struct Patience {
     deadline: Option<Instant>,
     idle: Option<Duration>,
     heard_at: Instant,

@@ -16,14 +16,14 @@ use tollgate_api::exchange::ClientStream;
 
 use super::keep_alive::KeepAlive;
 use super::{ReplyBody, upstream_cut};
-use crate::gateway::Gateway;
 use crate::request::accept::Accepted;
 use crate::request::admit::Admission;
 use crate::request::forward::{self, Failover};
+use crate::request::gateway::Gateway;
 use crate::request::refusal::Refusal;
 use crate::request::route::Plan;
-use crate::request::trail::Trail;
 use crate::request::{meter, settle};
+use crate::telemetry::context::Trail;
 
 /// How long the client's headers wait for a backend that has sent nothing: as long as possible, so that errors keep their
 /// status, but less than an idle timeout of 30 s.
@@ -93,7 +93,7 @@ impl Waiting {
                 Ok(_) => upstream_cut("it is not a stream"),
                 Err(refusal) => {
                     trail.status = StatusCode::OK;
-                    trail.refused(&refusal);
+                    refusal.record(&mut trail);
                     error_of(refusal)
                 }
             };

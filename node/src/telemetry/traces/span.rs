@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 use tollgate_api::providers::provider;
 
 use super::SpanIds;
-use crate::request::Consumer;
-use crate::request::trail::{End, Trail};
+use crate::identity::consumer::Consumer;
+use crate::telemetry::context::{End, Trail};
 use crate::telemetry::refusals::beginning;
 
 const KIND_SERVER: u8 = 2;

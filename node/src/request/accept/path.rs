@@ -1,0 +1,118 @@
+//! Paths as upstreams read them, so that a rule for `/admin` takes all that leads there: `//admin`, `/x/../admin`, `/%61dmin`
+//! (RFC 3986, 6.2.2 and 5.2.4; double slashes as Envoy Gateway merges them).
+
+use http::Uri;
+use http::uri::PathAndQuery;
+
+/// Writes a path in its plain form. What is no path stays.
+pub(crate) fn make_plain(uri: &mut Uri) {
+    let Some(path) = plain(uri.path()) else { return };
+    let whole = uri.query().map_or_else(|| path.clone(), |query| format!("{path}?{query}"));
+    let mut parts = uri.clone().into_parts();
+    parts.path_and_query = PathAndQuery::try_from(whole).ok();
+    if let Ok(changed) = Uri::from_parts(parts) {
+        *uri = changed;
+    }
+}
+
+/// The plain form; none if it has that already.
+fn plain(path: &str) -> Option<String> {
+    let is_plain = !path.contains('%') && !path.contains("//") && !path.contains("/.");
+    if is_plain || !path.starts_with('/') {
+        return None;
+    }
+    let decoded = decoded(path, |byte| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte));
+    Some(resolved(&decoded)).filter(|plain| plain != path)
+}
+
+/// As an upstream reads it that takes an escaped slash for a slash; none if it has none.
+pub(crate) fn with_slashes(path: &str) -> Option<String> {
+    let decoded = decoded(path, |byte| byte == b'/' || byte == b'\\');
+    (decoded != path).then(|| resolved(&decoded.replace('\\', "/")))
+}
+
+/// With those bytes written as they are that `is_free` names, and all other escapes in large letters.
+fn decoded(path: &str, is_free: impl Fn(u8) -> bool) -> String {
+    let mut text = String::with_capacity(path.len());
+    let mut rest = path;
+    while let Some((before, escaped)) = rest.split_once('%') {
+        text.push_str(before);
+        let byte = escaped.get(..2).and_then(|digits| u8::from_str_radix(digits, 16).ok());
+        match byte {
+            Some(byte) if is_free(byte) => text.push(char::from(byte)),
+            Some(_) => {
+                text.push('%');
+                text.push_str(&escaped[..2].to_ascii_uppercase());
+            }
+            None => {
+                text.push('%');
+                rest = escaped;
+                continue;
+            }
+        }
+        rest = &escaped[2..];
+    }
+    text.push_str(rest);
+    text
+}
+
+/// Without empty segments and dots.
+fn resolved(path: &str) -> String {
+    let mut segments: Vec<&str> = Vec::new();
+    for segment in path.split('/') {
+        match segment {
+            "" | "." => {}
+            ".." => _ = segments.pop(),
+            segment => segments.push(segment),
+        }
+    }
+    let ends_open = ["/", "/.", "/.."].iter().any(|end| path.ends_with(end));
+    let end = if ends_open && !segments.is_empty() { "/" } else { "" };
+    format!("/{}{end}", segments.join("/"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn all_ways_to_a_place_are_one() {
+        #[rustfmt::skip]
+        let rows = [
+            ("/admin/a",             "/admin/a"),
+            ("//admin//a",           "/admin/a"),
+            ("/./admin/./a",         "/admin/a"),
+            ("/x/../admin/a",        "/admin/a"),
+            ("/x/%2e%2E/admin/a",    "/admin/a"),
+            ("/../../admin/a",       "/admin/a"),
+            ("/%61dmin/a",           "/admin/a"),
+            ("/admin/a/",            "/admin/a/"),
+            ("/admin/a/b/..",        "/admin/a/"),
+            ("/admin/a/.",           "/admin/a/"),
+            ("/..",                  "/"),
+            ("/a%2fb",               "/a%2Fb"),       // a slash in a name is none between names
+            ("/v1/models/a%2Fb",     "/v1/models/a%2Fb"),
+            ("/100%",                "/100%"),
+            ("/%zz/%é",              "/%zz/%é"),
+            ("/a...b/..c/.d",        "/a...b/..c/.d"),
+            ("*",                    "*"),
+        ];
+        for (path, want) in rows {
+            let got = plain(path).unwrap_or_else(|| path.to_owned());
+            assert_eq!(got, want, "{path}");
+            assert_eq!(plain(&got), None, "{path}: once is enough");
+        }
+        let mut uri = Uri::from_static("http://h/x/../admin?a=/../b");
+        make_plain(&mut uri);
+        assert_eq!(uri, "http://h/admin?a=/../b");
+    }
+
+    #[test]
+    fn escaped_slashes_may_be_slashes() {
+        for (path, want) in
+            [("/x/..%2Fadmin", Some("/admin")), ("/%5cadmin", Some("/admin")), ("/a%20b", None)]
+        {
+            assert_eq!(with_slashes(path).as_deref(), want, "{path}");
+        }
+    }
+}

@@ -1,0 +1,335 @@
+//! admit: may this request spend what it may cost? Nothing goes upstream without the hold that this step returns.
+//!
+//! ```text
+//! candidate ─▶ budgets that cover it ─▶ hold ─┬▶ forward
+//!     ▲                                       │ refused
+//!     └── another one, where the budget says so ┘
+//! ```
+
+mod afterwards;
+mod bill;
+mod decision;
+mod estimate;
+mod grow;
+mod held;
+mod reserve;
+
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::{Duration, Instant};
+
+use http::HeaderMap;
+use smallvec::SmallVec;
+use tollgate_api::endpoint::{Dialect, Schema};
+use tollgate_api::exchange::Seen;
+use tollgate_api::terms::Terms;
+use tollgate_crds::{Holding, KeptBudget, PriceTable, Rule};
+use tollgate_ratelimit::budget::{Budget, OnExhausted};
+use tollgate_ratelimit::time::{Span, Timestamp};
+use tollgate_ratelimit::unit::{Amount, Unit};
+use tollgate_ratelimit::{Certainty, Need, Row, Slot};
+use tollgate_runtime::clock;
+
+use super::accept::Accepted;
+use super::forward;
+use super::forward::Tried;
+use super::gateway::Gateway;
+use super::meter::{self, Counted};
+use super::refusal::Refusal;
+use super::refusal::budget_state;
+use super::route::Plan;
+use super::translate::Manner;
+use crate::member::Member;
+use crate::quota;
+use crate::quota::Account;
+use crate::telemetry::context::{Scarce, Trail};
+use afterwards::Charged;
+use bill::Bill;
+pub(crate) use grow::Funds;
+use held::Held;
+use reserve::{No, Others, hold, is_paid_by};
+
+/// What an admitted request holds. It ends settled or released, whatever becomes of the request.
+pub(crate) struct Admission {
+    _slot: Slot,
+    held: Option<Held>,
+    /// What it was admitted for.
+    pub(crate) candidate: usize,
+    /// Candidates that budgets did not pay for, and context window fallbacks.
+    pub(crate) passed_over: Tried,
+    work: Work,
+    /// The usage that the current attempt reported before any output.
+    reported: Option<Box<Counted>>,
+    rule: Arc<Rule>,
+    /// What its client asks to be billed by.
+    terms: Terms,
+    member: Arc<Member>,
+    request_bytes: usize,
+}
+
+/// What the upstream that was asked last has done for the request, as far as anybody knows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Work {
+    /// It never got it, or nothing was heard of it that would cost anything.
+    Nothing,
+    /// It said no.
+    Refused,
+    /// It is at it, or was for this long.
+    Begun { at: Instant, ended: Option<Instant> },
+}
+
+/// Whether other attempts follow: a request is counted once.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Last {
+    Yes,
+    No,
+}
+
+/// Reserves for the first candidate that its budgets pay for.
+pub(crate) async fn reserve(
+    gateway: &Gateway,
+    plan: &Plan,
+    accepted: &Accepted,
+    trail: &mut Trail,
+) -> Result<Admission, Refusal> {
+    let slot = gateway.slots.reserve(Need::default());
+    let slot = slot.map_err(|tollgate_ratelimit::Refused::Busy { limit }| Refusal::Busy { limit })?;
+    let mut passed_over: Tried = plan.rule.candidates.iter().map(|one| one.is_context_fallback).collect();
+    let mut last: Option<(usize, No)> = None;
+    let admission = |held, candidate, passed_over| Admission {
+        _slot: slot,
+        held: Some(held),
+        candidate,
+        passed_over,
+        work: Work::Nothing,
+        reported: None,
+        rule: Arc::clone(&plan.rule),
+        terms: plan.terms,
+        member: Arc::clone(&gateway.member),
+        request_bytes: accepted.body.len(),
+    };
+    while let Some(candidate) = forward::choose(gateway, plan, &accepted.peek.model, &passed_over) {
+        passed_over[candidate] = true;
+        let others = if passed_over.iter().all(|is_out| *is_out) { Others::None } else { Others::Left };
+        match hold(gateway, plan, accepted, (candidate, others)).await.inspect_err(|no| no.note(gateway)) {
+            Ok(held) => {
+                passed_over[candidate] = false;
+                return Ok(admission(held, candidate, passed_over));
+            }
+            Err(no) if no.then == OnExhausted::Refuse => return Err(no.refusal),
+            Err(no) => {
+                no.refusal.record_failover(candidate, trail);
+                pass_over(gateway, plan, accepted, (candidate, &no), &mut passed_over);
+                last.get_or_insert((candidate, no));
+            }
+        }
+    }
+    let Some((candidate, no)) = last else {
+        return Err(Refusal::NoBackend { route: plan.rule.route.to_string() });
+    };
+    if !no.may_pass() {
+        return Err(no.refusal);
+    }
+    // Nobody else takes it: what others hold of the first one's budget is worth a wait after all.
+    let held = hold(gateway, plan, accepted, (candidate, Others::None)).await.map_err(|no| no.refusal)?;
+    trail.setbacks.clear();
+    passed_over[candidate] = false;
+    Ok(admission(held, candidate, passed_over))
+}
+
+/// Candidates of the same priority that the same budget would have to pay for are no better.
+fn pass_over(
+    gateway: &Gateway,
+    plan: &Plan,
+    accepted: &Accepted,
+    (refused, no): (usize, &No),
+    passed_over: &mut Tried,
+) {
+    let priority = plan.rule.candidates[refused].priority;
+    for (index, is_out) in passed_over.iter_mut().enumerate() {
+        let is_like_it = plan.rule.candidates[index].priority == priority;
+        if !*is_out && is_like_it {
+            *is_out = no.by.as_ref().is_none_or(|share| is_paid_by(share, gateway, plan, accepted, index));
+        }
+    }
+}
+
+impl Admission {
+    /// What the upstream must be told, or asked for, so that no more is spent than is held.
+    pub(crate) fn manner(&self) -> Manner {
+        let Some(held) = &self.held else { return Manner::default() };
+        let is_watched = held.cap.is_some() || held.is_growing();
+        Manner { output_cap: held.cap, gathers: is_watched, ..Manner::default() }
+    }
+
+    /// Another candidate is tried: its budgets and prices may be others, and the ledger books it elsewhere.
+    pub(crate) async fn move_to(
+        &mut self,
+        gateway: &Gateway,
+        plan: &Plan,
+        accepted: &Accepted,
+        candidate: usize,
+    ) -> Result<(), Refusal> {
+        if candidate == self.candidate && self.held.is_some() && !self.has_worked() {
+            return Ok(());
+        }
+        self.end(Last::No); // First given back: it may be what the other one needs.
+        self.candidate = candidate;
+        let asked = (candidate, Others::None);
+        self.held = Some(hold(gateway, plan, accepted, asked).await.map_err(|no| no.refusal)?);
+        Ok(())
+    }
+
+    /// An attempt begins.
+    pub(crate) fn sent(&mut self) {
+        self.work = Work::Begun { at: Instant::now(), ended: None };
+        self.reported = None;
+    }
+
+    /// Keeps the usage in a stream's opening events, in case the attempt fails or the client leaves before any output.
+    pub(crate) fn reported(&mut self, seen: &Seen) {
+        self.reported = seen.usage.map(|_| Box::new(meter::count(seen, self.request_bytes)));
+    }
+
+    /// It ended without an answer.
+    pub(crate) fn failed(&mut self, did: Work) {
+        self.work = match (did, self.work) {
+            (Work::Begun { .. }, Work::Begun { at, .. }) => Work::Begun { at, ended: Some(Instant::now()) },
+            (did, _) => did,
+        };
+    }
+
+    const fn has_worked(&self) -> bool {
+        matches!(self.work, Work::Begun { .. })
+    }
+
+    /// Whether more of the answer may be taken; pending while that is being asked.
+    pub(crate) fn poll_funds(&mut self, context: &mut Context<'_>, seen: &Seen) -> Poll<Funds> {
+        let Some(held) = self.held.as_mut().filter(|held| held.growing.is_some()) else {
+            return Poll::Ready(Funds::Enough);
+        };
+        let account = Arc::clone(&held.account);
+        held.poll_funds(context, &bill(&self.rule, self.candidate, &account).under(self.terms), seen)
+    }
+
+    /// The budget that had no more for the answer.
+    pub(crate) fn short_of(&self) -> Scarce {
+        self.scarce().unwrap_or_default()
+    }
+
+    fn scarce(&self) -> Option<Scarce> {
+        let Held { account, growing, .. } = self.held.as_ref()?;
+        let KeptBudget { resource, budget, .. } = &*account.shares.get(growing.as_ref()?.short_of?)?.budget;
+        let now = Timestamp(clock::unix_ms());
+        let ends = budget.window.span_at(now).map(|span| span.end).filter(|end| *end < Span::ALWAYS.end);
+        let more_in = ends.map(|end| Duration::from_millis(end.0.saturating_sub(now.0)));
+        Some(Scarce { budget: Some(resource.clone()), more_in })
+    }
+
+    /// The same for an answer that the upstream had to keep shorter, if it became as long as it may.
+    pub(crate) fn kept_short(&self, counted: &Counted) -> Option<Scarce> {
+        let held = self.held.as_ref()?;
+        held.was_cut(counted.usage.output).then(|| self.short_of())
+    }
+
+    /// Tells the client what is left of its budgets: of each kind the one that is the nearest to its end.
+    pub(crate) fn tell(&self, gateway: &Gateway, dialect: Dialect, headers: &mut HeaderMap) {
+        let Some(Held { account, .. }) = &self.held else { return };
+        let (shares, now_ms) = (&account.shares, clock::unix_ms());
+        for (part, left) in quota::told(&gateway.member, shares) {
+            let Budget { unit, limit, .. } = &shares[part].budget.budget;
+            budget_state::write((unit, *limit), left, (dialect, now_ms), headers);
+        }
+    }
+
+    /// An answer of this model came: what it costs is known better than before.
+    pub(crate) fn answered_by(&mut self, model: &str, prices: &PriceTable) {
+        let Some(held) = &mut self.held else { return };
+        let candidate = &self.rule.candidates[self.candidate];
+        let asked = candidate.model(&held.account.key.model);
+        let is_known = held.account.price.is_some() && candidate.backend.schema != Schema::AzureOpenAi;
+        if asked == model || is_known {
+            return;
+        }
+        let price = prices.find_answered(&candidate.backend, (&asked, model), held.account.key.hour / 24);
+        if price.map(|price| &price.version) != held.account.price.as_ref().map(|price| &price.version) {
+            let price = price.cloned();
+            held.account = Arc::new(Account { price, ..(*held.account).clone() });
+        }
+    }
+
+    /// The request has ended and did cost this. Says how much in money, where a price is known.
+    pub(crate) fn settle(&mut self, mut counted: Counted, seen: &Seen) -> Option<Amount> {
+        let work = std::mem::replace(&mut self.work, Work::Nothing);
+        let held = self.held.as_ref()?;
+        if counted.certainty == Certainty::Estimated {
+            held.estimate(&mut counted, seen);
+        }
+        if let Work::Begun { at, .. } = work {
+            held.account.habits.model.learn_time(at.elapsed());
+        }
+        held.learn(&counted, seen, self.request_bytes);
+        let is_priced = held.account.price.is_some();
+        self.terms = seen.terms.unwrap_or(self.terms);
+        self.book(&counted, Last::Yes).filter(|_| is_priced)
+    }
+
+    /// The ledger and all budgets hear of it.
+    fn book(&mut self, counted: &Counted, last: Last) -> Option<Amount> {
+        let Held { reservation, account, .. } = self.held.take()?;
+        let bill = bill(&self.rule, self.candidate, &account).under(self.terms);
+        let actual = account.shares.iter().enumerate().map(|(at, share)| {
+            if share.budget.budget.unit == Unit::Requests && last == Last::No {
+                return 0;
+            }
+            bill.actual(&share.budget, counted).unwrap_or_else(|| reservation.amount(at))
+        });
+        let actual: Charged = actual.collect();
+        let mut row = bill.row(counted);
+        if last == Last::No {
+            row = Row { requests: 0, estimated_requests: 0, unknown_requests: 0, ..row };
+        }
+        let cost = row.cost_nano_usd;
+        afterwards::settle(&self.member, reservation, actual, &account, row);
+        Some(cost)
+    }
+
+    /// An attempt is over, and nothing is known of what it came to: the provider is paid for what it can have done.
+    fn end(&mut self, last: Last) {
+        match std::mem::replace(&mut self.work, Work::Nothing) {
+            Work::Refused if last == Last::Yes => self.count_request(),
+            Work::Nothing | Work::Refused => self.held = None,
+            Work::Begun { at, ended } => {
+                let Some(held) = &self.held else { return };
+                let for_how_long = ended.unwrap_or_else(Instant::now).saturating_duration_since(at);
+                let estimate = || held.worked(for_how_long, self.request_bytes);
+                let counted = self.reported.take().map_or_else(estimate, |reported| *reported);
+                self.book(&counted, last);
+            }
+        }
+    }
+
+    /// The provider refused it: it cost nothing, but a limit on requests counts those that come.
+    fn count_request(&mut self) {
+        let Some(Held { reservation, account, .. }) = self.held.take() else { return };
+        let counts = |share: &quota::Share| {
+            share.budget.budget.unit == Unit::Requests && share.budget.holding != Holding::Returned
+        };
+        if account.shares.iter().any(counts) {
+            let actual: SmallVec<[Amount; 8]> =
+                account.shares.iter().map(|share| Amount::from(counts(share))).collect();
+            reservation.settle(&actual, Arc::clone(&account.key), Row::default());
+        }
+    }
+}
+
+fn bill<'a>(rule: &'a Rule, candidate: usize, account: &'a Account) -> Bill<'a> {
+    Bill::new(rule, &account.key.model, (candidate, account.price.as_ref()))
+}
+
+impl Drop for Admission {
+    /// A client that left before an answer began does not undo what the provider does for it.
+    fn drop(&mut self) {
+        self.end(Last::Yes);
+    }
+}

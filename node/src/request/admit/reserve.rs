@@ -1,0 +1,292 @@
+//! What is held of budgets for one candidate before it gets the request.
+//!
+//! ```text
+//! plenty is left ─▶ all that it can take
+//!        │ not
+//!        ▼
+//! count its input ─▶ what such answers take ─▶ hold ─┬▶ more as it grows
+//!                          ▲ half as long, where     │ refused
+//!                          └── this window has no more ┘
+//! ```
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use tollgate_ratelimit::budget::OnExhausted;
+use tollgate_ratelimit::journal::Intent;
+use tollgate_ratelimit::unit::Amount;
+use tollgate_ratelimit::wallet::{Refused, Why};
+
+use super::decision::{Try, Way};
+use super::estimate::{USUAL, Weight, account};
+use super::held::Held;
+use crate::quota::{self, Account, Left, Share};
+use crate::request::accept::Accepted;
+use crate::request::gateway::Gateway;
+use crate::request::refusal::Refusal;
+use crate::request::refusal::budget_state::BudgetState;
+use crate::request::refusal::unpaid::Unpaid;
+use crate::request::route::Plan;
+
+/// Between two looks whether others have given back what they held, this part of the time waited; drawn between half of it and
+/// all of it.
+const PAUSE_PART: u32 = 8;
+const FIRST_PAUSE: Duration = Duration::from_millis(10);
+const LONGEST_PAUSE: Duration = Duration::from_millis(200);
+/// The cluster hears of a new budget within this time, and a request that it covers waits for that.
+const LEAST_KNOWN: Duration = Duration::from_secs(1);
+
+/// A refusal, and what becomes of the request.
+pub(super) struct No {
+    pub(super) refusal: Refusal,
+    pub(super) then: OnExhausted,
+    /// The budget that said it.
+    pub(super) by: Option<Share>,
+}
+
+impl From<Unpaid> for No {
+    fn from(unpaid: Unpaid) -> Self {
+        Refusal::from(unpaid).into()
+    }
+}
+
+impl From<Refusal> for No {
+    fn from(refusal: Refusal) -> Self {
+        Self { refusal, then: OnExhausted::Refuse, by: None }
+    }
+}
+
+impl No {
+    /// Tells the warnings, if a budget is used up.
+    pub(super) fn note(&self, gateway: &Gateway) {
+        if let (Refusal::Unpaid(Unpaid::Exhausted(_)), Some(share)) = (&self.refusal, &self.by) {
+            gateway.history.exhausted.note(share.allotment.name());
+        }
+    }
+
+    /// Whether others hold what lacks, so that waiting may help.
+    pub(super) fn may_pass(&self) -> bool {
+        matches!(self.refusal, Refusal::Unpaid(Unpaid::HeldByOthers { .. }))
+    }
+
+    /// The same as long as others hold something.
+    fn for_now(self, wait: Duration) -> Self {
+        if let Refusal::Unpaid(Unpaid::Exhausted(state)) = self.refusal {
+            return Self { refusal: Unpaid::HeldByOthers { state, wait }.into(), ..self };
+        }
+        self
+    }
+
+    fn is_unsure(&self) -> bool {
+        matches!(self.refusal, Refusal::Unpaid(Unpaid::NoQuorum { .. }))
+    }
+}
+
+/// Whether another candidate could take the request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Others {
+    Left,
+    None,
+}
+
+pub(super) async fn hold(
+    gateway: &Gateway,
+    plan: &Plan,
+    accepted: &Accepted,
+    (candidate, others): (usize, Others),
+) -> Result<Held, No> {
+    let wait = gateway.admission_wait();
+    let known_by = Instant::now() + wait.max(LEAST_KNOWN);
+    let weight = loop {
+        match Weight::new(gateway, plan, accepted, candidate) {
+            // A budget that was just made: the cluster hears of it in a moment.
+            Err(Refusal::Unpaid(Unpaid::NoQuorum { budget: Some(_), .. })) if Instant::now() < known_by => {
+                tokio::time::sleep(FIRST_PAUSE).await;
+            }
+            weight => break weight?,
+        }
+    };
+    let mut asking = Asking { gateway, plan, accepted, candidate, weight };
+    let mut deadline = Instant::now() + wait;
+    let mut held_by_others = None;
+    if let Some(whole) = asking.weight.whole()? {
+        let refused = match asking.reserve(whole, deadline).await? {
+            Ok(held) => return Ok(held),
+            Err(no) => no,
+        };
+        if !asking.weight.is_estimated() {
+            return asking.wait(refused, others).await;
+        }
+        held_by_others = Some(refused).filter(No::may_pass);
+    }
+    let looking = Instant::now();
+    asking.weight.look_closer().await?;
+    deadline += looking.elapsed(); // Nobody waited for a budget meanwhile.
+    match asking.try_all(others, deadline).await? {
+        Ok(held) => Ok(held),
+        // That no time was left for a second question says less than the answer to the first.
+        Err(no) => asking.wait(held_by_others.filter(|_| no.is_unsure()).unwrap_or(no), others).await,
+    }
+}
+
+/// Whether a share pays for the request at a candidate, too.
+pub(super) fn is_paid_by(
+    share: &Share,
+    gateway: &Gateway,
+    plan: &Plan,
+    accepted: &Accepted,
+    candidate: usize,
+) -> bool {
+    let account = account(gateway, plan, accepted, candidate);
+    account
+        .is_ok_and(|account| account.shares.iter().any(|one| one.allotment.name() == share.allotment.name()))
+}
+
+/// One candidate's hold on its way.
+struct Asking<'a> {
+    gateway: &'a Gateway,
+    plan: &'a Plan,
+    accepted: &'a Accepted,
+    candidate: usize,
+    weight: Weight<'a>,
+}
+
+impl Asking<'_> {
+    /// Asks for one length after the other; the inner error: none of them is to be had now.
+    async fn try_all(&mut self, others: Others, deadline: Instant) -> Result<Result<Held, No>, No> {
+        self.weight.weigh();
+        let tries = self.weight.tries();
+        let mut refused: Option<No> = None;
+        for (at, one) in tries.iter().enumerate() {
+            let now = Instant::now();
+            // One that has to be capped can do with less, and must have time left to ask for it.
+            let is_last = at + 1 == tries.len() || one.way != Way::Capped;
+            let until = if is_last { deadline } else { now + deadline.saturating_duration_since(now) / 2 };
+            let no = match self.reserve(*one, until).await? {
+                Ok(held) => return Ok(Ok(held)),
+                Err(no) => no,
+            };
+            let goes_on = no.then == OnExhausted::NextPriority && others == Others::Left;
+            // That nobody answered in what time was left says less than what was said before.
+            if refused.is_none() || !no.is_unsure() {
+                refused = Some(no);
+            }
+            let may_pass = refused.as_ref().is_some_and(No::may_pass);
+            if goes_on || (may_pass && one.way != Way::Capped) {
+                break;
+            }
+        }
+        let nothing = || No::from(Refusal::NoBackend { route: self.plan.rule.route.to_string() });
+        let refused = refused.unwrap_or_else(nothing);
+        Ok(Err(if self.is_guess(&refused) { refused.for_now(self.usual_time()) } else { refused }))
+    }
+
+    /// Whether a final no rests on lengths that nobody knows yet, while others run who will tell.
+    fn is_guess(&self, no: &No) -> bool {
+        let is_final = matches!(no.refusal, Refusal::Unpaid(Unpaid::Exhausted(_)));
+        let is_unknown = self.weight.is_capped() && self.weight.account.habits.length(USUAL[1]).is_none();
+        is_final && is_unknown && no.by.as_ref().is_some_and(|share| share.allotment.is_held())
+    }
+
+    /// Waits for what others hold, as long as there is time.
+    async fn wait(&mut self, mut refused: No, others: Others) -> Result<Held, No> {
+        let limits = &self.gateway.limits;
+        let patient = limits.patient.try_acquire();
+        let most = if patient.is_ok() { limits.held_wait } else { self.gateway.admission_wait() };
+        let began = Instant::now();
+        loop {
+            let waited = began.elapsed();
+            let goes_on = refused.then == OnExhausted::NextPriority && others == Others::Left;
+            if waited >= most || goes_on || !refused.may_pass() {
+                return Err(refused);
+            }
+            // The ledger said a moment ago that others hold it, and is not asked again by everybody: what they give back is
+            // found here.
+            let pause = (waited / PAUSE_PART).clamp(FIRST_PAUSE, LONGEST_PAUSE);
+            tokio::time::sleep(
+                pause.mul_f64(0.5 + rand::random::<f64>() / 2.0).min(most.saturating_sub(waited)),
+            )
+            .await;
+            match self.try_all(others, Instant::now() + self.gateway.admission_wait()).await? {
+                Ok(held) => return Ok(held),
+                // That nobody answered in time says less than what was said before.
+                Err(no) if no.is_unsure() => {}
+                Err(no) => refused = no,
+            }
+        }
+    }
+
+    /// Holds what an answer of this length may cost, and waits for it until then. The inner error: a shorter one may be had.
+    async fn reserve(&mut self, one: Try, mut until: Instant) -> Result<Result<Held, No>, No> {
+        let mut looked_up = false;
+        loop {
+            let (amounts, most) = (self.weight.amounts(one.length)?, self.weight.most(one.length));
+            let Account { shares, key, .. } = &*self.weight.account;
+            let intent = Intent {
+                key: Arc::clone(key),
+                usage: most,
+                cost_nano_usd: self.weight.bill().most_cost(&most).unwrap_or(0),
+                prices: self.weight.bill().prices(),
+            };
+            let patience = until.saturating_duration_since(Instant::now());
+            let asked = (shares.allotments(), &amounts[..]);
+            let Refused { part, why } = match shares.wallet().reserve(asked, &intent, patience).await {
+                Ok(reservation) => return Ok(Ok(self.weight.held(reservation, one))),
+                Err(refused) => refused,
+            };
+            if matches!(why, Why::NotKept { .. }) && !looked_up {
+                // The budget was made anew, under another number.
+                quota::forget(&shares[part].budget);
+                self.weight.account = account(self.gateway, self.plan, self.accepted, self.candidate)?;
+                looked_up = true;
+            } else if !looked_up && !shares.wallet().is(&self.gateway.member.wallet.current()) {
+                // Another ledger has taken over meanwhile.
+                self.weight.account = account(self.gateway, self.plan, self.accepted, self.candidate)?;
+                (looked_up, until) = (true, Instant::now() + self.gateway.admission_wait());
+            } else if self.has_alternative(part) {
+                self.weight.account = Arc::new(self.weight.account.without(part));
+            } else {
+                return self.refusal(Refused { part, why }, amounts.get(part).copied().unwrap_or_default());
+            }
+        }
+    }
+
+    /// Whether another budget of the same group can stand for the one that refused.
+    fn has_alternative(&self, part: usize) -> bool {
+        let group = |share: &Share| share.budget.alternatives;
+        let Some(of) = self.weight.account.shares.get(part).and_then(group) else { return false };
+        self.weight.account.shares.iter().filter(|share| group(share) == Some(of)).count() > 1
+    }
+
+    fn refusal(&self, Refused { part, why }: Refused, amount: Amount) -> Result<Result<Held, No>, No> {
+        let Some(share @ Share { budget, .. }) = self.weight.account.shares.get(part) else {
+            return Err(
+                Unpaid::NoQuorum { budget: None, reason: "this node can't note what it spends" }.into()
+            );
+        };
+        let then = budget.budget.on_exhausted;
+        let left = quota::left_now(&self.gateway.member, share);
+        let state = |until_ms: Option<u64>| {
+            let until_ms = until_ms.or(left.until_ms);
+            Box::new(BudgetState::new(budget, amount, Left { until_ms, ..left }))
+        };
+        let named = || Some(budget.resource.clone());
+        let unsure = |reason| No::from(Unpaid::NoQuorum { budget: named(), reason });
+        let no = |unpaid: Unpaid| Ok(Err(No { refusal: unpaid.into(), then, by: Some(share.clone()) }));
+        match why {
+            Why::Exhausted { until_ms, .. } => no(Unpaid::Exhausted(state(Some(until_ms)))),
+            Why::Dry => Ok(Err(unsure("the cluster was not asked in time"))),
+            Why::Held { .. } => no(Unpaid::HeldByOthers { state: state(None), wait: self.usual_time() }),
+            Why::TooLarge { .. } => no(Unpaid::OverBudget(state(None))),
+            Why::Unreachable => Ok(Err(unsure("the cluster did not answer in time"))),
+            Why::NotKept { .. } => Err(unsure("the cluster does not keep it now")),
+            Why::Draining => Err(unsure("this node is leaving")),
+            Why::Crowded { .. } => Err(unsure("too many requests wait for it")),
+        }
+    }
+
+    /// How long answers take that run now.
+    fn usual_time(&self) -> Duration {
+        self.weight.account.habits.model.time()
+    }
+}

@@ -1,0 +1,481 @@
+//! forward: send it, and go on to the next candidate until somebody answers or nobody is left. All of this happens
+//! before the client has seen any output, so nothing that goes wrong here needs to be undone.
+
+mod counting;
+mod distrust;
+mod failover;
+mod gather;
+mod health;
+mod hear;
+mod opening;
+mod parts;
+mod prove;
+pub(super) mod proxy;
+
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use http::{HeaderMap, Method, Request, Response, StatusCode};
+use hyper::body::Incoming as IncomingBody;
+use tollgate_api::endpoint::Endpoint as ApiEndpoint;
+use tollgate_api::exchange::{self, Additions, Has, Mode, Replies, Reply as Reading, Seen};
+use tollgate_crds::Candidate;
+use tollgate_ratelimit::price::Aside;
+use tollgate_ratelimit::{Certainty, Usage};
+use tollgate_upstream::answer::Answer;
+use tollgate_upstream::body::UpstreamBody;
+use tollgate_upstream::breaker::Breaker;
+use tollgate_upstream::keys::InUse;
+use tollgate_upstream::ways::{Letter, NoWay, Seated, Ways};
+use tollgate_upstream::{Endpoint, Place, Upstream};
+
+use super::accept::Accepted;
+use super::admit::{Admission, Work};
+use super::gateway::Gateway;
+use super::meter::Counted;
+use super::refusal::Refusal;
+use super::route::Plan;
+use super::translate::{self, Manner, Outgoing, Prepared};
+use crate::telemetry::context::{self, Scarce, Trail};
+pub(crate) use failover::{Failover, Tried, choose};
+use prove::{Call, Proof};
+
+/// A backend whose key is turned away is asked with another one; with so many at most.
+const MOST_KEYS: u32 = 8;
+/// Fields that an upstream may refuse one after the other.
+const MOST_UNWANTED: u32 = 3;
+/// An answer that must be whole before it can be translated.
+const COLLECT_LIMIT: usize = 64 * 1024 * 1024;
+
+/// The answer of the upstream that took the request.
+pub(crate) struct Reply {
+    pub(crate) status: StatusCode,
+    pub(crate) headers: HeaderMap,
+    pub(crate) reading: Reading,
+    pub(crate) content: Content,
+    /// When the whole exchange has to be over.
+    pub(crate) deadline: Option<Instant>,
+    /// How long a stream may be silent.
+    pub(crate) idle: Option<Duration>,
+    /// The budget that ended it, where it was put together from pieces.
+    pub(crate) cut_by: Option<Scarce>,
+    /// What it keeps from others until it has ended.
+    taken: Option<Taken>,
+}
+
+/// A seat in a pool, a connection's part, and the key that it was asked with.
+struct Taken {
+    _seated: Seated,
+    _place: Place,
+    key: Option<InUse>,
+    /// Of the address that responds.
+    breaker: Arc<Breaker>,
+}
+
+/// What is left to be read.
+pub(crate) enum Content {
+    /// Bytes that are ready, then whatever the upstream still sends.
+    Flowing(Vec<Bytes>, Answer),
+    /// Everything is here.
+    Whole(Vec<Bytes>),
+}
+
+/// An answer of which the head is here, what was shown for it, and where it runs.
+struct Sent {
+    response: Response<IncomingBody>,
+    proof: Proof,
+    place: Place,
+}
+
+/// How an attempt ended without an answer.
+struct Failed {
+    refusal: Refusal,
+    /// What it took nevertheless: by a batch of which only a part was answered.
+    spent: Option<Box<Usage>>,
+    /// What the upstream did.
+    did: Did,
+    /// What it refuses of what the gateway added.
+    unwanted: Additions,
+    /// Another backend, or the same one a moment later, may do better.
+    again: Again,
+    /// The response with status 200 that holds this error. The client gets it unchanged if there is no further attempt.
+    response: Option<Box<Reply>>,
+}
+
+/// What an upstream did for an attempt that failed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Did {
+    /// It never had it.
+    Nothing,
+    /// It said no.
+    Refuse,
+    /// It had it, and may have worked until the end.
+    Work,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Again {
+    /// The request itself is at fault.
+    Never,
+    /// At a context window fallback: the prompt is too long for this model.
+    WithLargerContext,
+    /// Here at once, with another key.
+    WithAnotherKey,
+    /// Elsewhere only: this one is busy, or had its time.
+    Elsewhere,
+    /// Elsewhere, or here a moment later.
+    Anywhere,
+}
+
+/// Tries candidates in the plan's order until one responds: with its first output, if the response is a stream.
+pub(crate) async fn first_output(
+    mut failover: Failover<'_>,
+    admission: &mut Admission,
+    trail: &mut Trail,
+) -> Result<Reply, Refusal> {
+    let Failover { gateway, plan, accepted, .. } = failover;
+    gateway.retries.earn();
+    let mut index = admission.candidate;
+    loop {
+        failover.begin(index);
+        let mut failed = match admission.move_to(gateway, plan, accepted, index).await {
+            Ok(()) => match attempt(&failover, index, admission, trail).await {
+                Ok(reply) => return Ok(reply),
+                Err(failed) => failed,
+            },
+            Err(refusal) => Failed::with(refusal, Again::Elsewhere),
+        };
+        let next = failover.next(index, failed.again);
+        if let (None, Some(response)) = (next, failed.response.take()) {
+            return Ok(*response);
+        }
+        if let Some(spent) = &failed.spent {
+            let counted = Counted { usage: **spent, aside: Aside::default(), certainty: Certainty::Reported };
+            admission.settle(counted, &Seen::default());
+        }
+        failed.refusal.record_failover(index, trail);
+        admission.failed(failed.did.into());
+        let next = next.ok_or(failed.refusal)?;
+        if next == index && failed.again == Again::Anywhere {
+            failover::backoff().await;
+        }
+        index = next;
+    }
+}
+
+async fn attempt(
+    failover: &Failover<'_>,
+    index: usize,
+    admission: &mut Admission,
+    trail: &mut Trail,
+) -> Result<Reply, Failed> {
+    let Failover { gateway, plan, accepted, .. } = *failover;
+    trail.attempt(&plan.rule, index, &accepted.peek.model);
+    let one = Attempt {
+        gateway,
+        plan,
+        accepted,
+        failover,
+        index,
+        model: &plan.rule.candidates[index].model(&accepted.peek.model),
+        deadline: plan.rule.request_timeout.map(|timeout| trail.started + timeout),
+        request_id: trail.request_id(),
+        answered_as: OnceLock::new(),
+        further_keys: AtomicU32::new(0),
+    };
+    admission.sent();
+    let answered = match one.carry_out(admission.manner()).await {
+        Ok(reply) if reply.reading.mode() == Mode::Gather => one.gather(reply, admission).await,
+        Ok(reply) if reply.reading.mode() == Mode::Stream => one.await_output(reply, admission).await,
+        answered => answered.and_then(|reply| one.unless_error_body(reply)),
+    };
+    let Attempt { answered_as, further_keys, .. } = one;
+    trail.attempts += further_keys.into_inner();
+    trail.upstream_request_id = answered_as.into_inner();
+    answered
+}
+
+impl From<Did> for Work {
+    fn from(did: Did) -> Self {
+        match did {
+            Did::Nothing => Self::Nothing,
+            Did::Refuse => Self::Refused,
+            Did::Work => Self::Begun { at: Instant::now(), ended: None },
+        }
+    }
+}
+
+/// One try of one candidate.
+struct Attempt<'a> {
+    gateway: &'a Gateway,
+    plan: &'a Plan,
+    accepted: &'a Accepted,
+    failover: &'a Failover<'a>,
+    index: usize,
+    /// The model that the backend is asked for.
+    model: &'a str,
+    deadline: Option<Instant>,
+    request_id: &'a str,
+    /// The id that the upstream gave to the first call that it answered.
+    answered_as: OnceLock<Box<str>>,
+    /// Calls beyond the first, since a key was turned away.
+    further_keys: AtomicU32,
+}
+
+impl Attempt<'_> {
+    /// By one call, but for batches that are too large for one.
+    async fn carry_out(&self, manner: Manner) -> Result<Reply, Failed> {
+        let Accepted { endpoint, body, .. } = self.accepted;
+        if endpoint.only_counts() {
+            return self.count().await;
+        }
+        let target = translate::target(self.candidate(), self.model, manner);
+        match exchange::parts(*endpoint, body, &target) {
+            Ok(None) => self.ask(body, manner).await,
+            Ok(Some(parts)) => self.in_parts(&parts).await,
+            Err(error) => Err(Failed::for_good(Refusal::Untranslatable(error))),
+        }
+    }
+
+    /// Calls it, with one key after the other where it has several.
+    async fn ask(&self, body: &Bytes, manner: Manner) -> Result<Reply, Failed> {
+        let mut answered = self.ask_with_a_key(body, manner).await;
+        for _ in 1..MOST_KEYS {
+            match &answered {
+                Err(failed) if failed.again == Again::WithAnotherKey => {}
+                Ok(_) | Err(_) => break,
+            }
+            self.further_keys.fetch_add(1, Ordering::Relaxed);
+            answered = self.ask_with_a_key(body, manner).await;
+        }
+        if let Err(Failed { again: again @ Again::WithAnotherKey, .. }) = &mut answered {
+            *again = Again::Elsewhere;
+        }
+        answered
+    }
+
+    /// Those who imitate OpenAI know less than it does, and nothing tells but a try: what an upstream refuses of what is
+    /// added here it is not asked with again, and one without a path is asked as a chat.
+    async fn ask_with_a_key(&self, body: &Bytes, manner: Manner) -> Result<Reply, Failed> {
+        let upstream = self.plan.config.upstream(self.candidate());
+        let upstream = upstream.ok_or_else(|| self.unreachable("it is not usable"))?;
+        let mut answered = self.ask_as_known(upstream, body, manner).await;
+        for _ in 0..MOST_UNWANTED {
+            let Err(Failed { unwanted, .. }) = &answered else { break };
+            if !unwanted.is_any() {
+                break;
+            }
+            upstream.learned.refused(*unwanted);
+            answered = self.ask_as_known(upstream, body, manner).await;
+        }
+        answered
+    }
+
+    async fn ask_as_known(&self, upstream: &Upstream, body: &Bytes, manner: Manner) -> Result<Reply, Failed> {
+        let candidate = self.candidate();
+        let manner = Manner { refuses: upstream.learned.refuses(), ..manner };
+        let prepare = |has| {
+            let manner = Manner { has, ..manner };
+            let prepared = translate::prepare((self.accepted, body), &self.plan.rule, candidate, manner);
+            prepared.map_err(|refusal| {
+                // Another backend may have the feature that this one lacks.
+                let again = if matches!(refusal, Refusal::Untranslatable(_)) {
+                    Again::Elsewhere
+                } else {
+                    Again::Never
+                };
+                Failed::with(refusal, again)
+            })
+        };
+        let prepared = prepare(upstream.has(self.gateway.elapsed_ms()))?;
+        let may_lack = prepared.may_lack;
+        let answered = self.call(upstream, prepared).await;
+        if !may_lack || !answered.as_ref().is_err_and(Failed::knows_no_such_path) {
+            return answered;
+        }
+        let Ok(as_chat) = prepare(Has::ChatOnly) else {
+            return answered;
+        };
+        match self.call(upstream, as_chat).await {
+            Ok(reply) => {
+                upstream.has_chat_only(self.gateway.elapsed_ms());
+                Ok(reply)
+            }
+            // It is the model that is not known, or whoever answers is no model server at all.
+            Err(failed) if failed.knows_no_such_path() => answered,
+            Err(failed) => Err(failed),
+        }
+    }
+
+    async fn call(&self, upstream: &Upstream, mut prepared: Prepared) -> Result<Reply, Failed> {
+        let Prepared { path, headers, body, .. } = &mut prepared;
+        let letter = Letter { model: self.model, method: &Method::POST, path, headers, body };
+        let ways = Ways::find(upstream, self.gateway.elapsed_ms(), letter).await;
+        let mut ways = ways.map_err(|why| self.no_way(why, &prepared.replies))?;
+        let (endpoint, sent) = loop {
+            let endpoint = ways.next().ok_or_else(|| self.unreachable("it has no address"))?;
+            match self.send((upstream, &endpoint), prepared.outgoing(ways.left())).await {
+                Err(Failed { again: Again::Anywhere, .. }) if ways.left() > 0 => {}
+                sent => break (endpoint, sent?),
+            }
+        };
+        let Sent { response, proof, place } = sent;
+        let call = Call { upstream, endpoint: &endpoint, proof };
+        let seated = ways.answered(&endpoint, &response);
+        let response = Answer::of(response);
+        if let Some(id) = context::upstream_id(response.headers()) {
+            let _only_the_first_is_kept = self.answered_as.set(id);
+        }
+        let status = response.status();
+        if status.is_success() {
+            let reply = self.read(response, &call, prepared.replies.named(self.request_id)).await?;
+            let taken = Taken {
+                _seated: seated,
+                _place: place,
+                key: call.proof.into_key(),
+                breaker: Arc::clone(&endpoint.breaker),
+            };
+            Ok(Reply { taken: Some(taken), ..reply })
+        } else if status.is_client_error() || status.is_server_error() {
+            Err(self.refused(response, &call, &prepared).await)
+        } else {
+            // A client that followed it would go around the gateway.
+            Err(self.broken(&endpoint.breaker, &format!("it answered {status}; redirects are not followed")))
+        }
+    }
+
+    /// Until the head of an answer is here.
+    async fn send(
+        &self,
+        (upstream, endpoint): (&Upstream, &Endpoint),
+        mut outgoing: Outgoing<'_>,
+    ) -> Result<Sent, Failed> {
+        let uri = endpoint.uri(outgoing.path).map_err(|_| self.unreachable("its address makes no URI"))?;
+        let proof = self.prove((upstream, endpoint), &uri, &mut outgoing).await?;
+        let was_sent = Arc::default();
+        let mut request = Request::new(UpstreamBody::noting(outgoing.body, &was_sent));
+        *request.method_mut() = Method::POST;
+        *request.uri_mut() = uri;
+        *request.headers_mut() = outgoing.headers;
+
+        let limit = self.headers_timeout().or_else(|| self.limit());
+        let (client, place) = endpoint.client();
+        match within(limit, client.request(request)).await {
+            Some(Ok(response)) => Ok(Sent { response, proof, place }),
+            Some(Err(error)) => {
+                endpoint.breaker.failed(self.gateway.elapsed_ms());
+                tracing::debug!(backend = %self.candidate().backend.name, %error, source = ?std::error::Error::source(&error), "no answer");
+                let reason = if error.is_connect() {
+                    distrust::reason(&error).unwrap_or("the connection failed")
+                } else {
+                    "the connection broke before an answer"
+                };
+                Err(self.unreachable(reason).at_work(&was_sent))
+            }
+            None => Err(self.timed_out_after(&endpoint.breaker, limit).at_work(&was_sent)),
+        }
+    }
+
+    fn no_way(&self, why: NoWay, replies: &Replies) -> Failed {
+        match why {
+            NoWay::Refused { status, body } => {
+                let body = replies.error(status, body, self.request_id);
+                let refusal = Refusal::Upstream { status, headers: Box::default(), body };
+                Failed::with(refusal, Again::Elsewhere)
+            }
+            NoWay::Silent => self.unreachable("its endpoint picker does not answer"),
+            NoWay::NoneReady => self.unreachable("none of its endpoints is ready"),
+        }
+    }
+
+    fn candidate(&self) -> &Candidate {
+        &self.plan.rule.candidates[self.index]
+    }
+
+    /// How long this attempt may wait for the upstream's next sign of life.
+    fn limit(&self) -> Option<Duration> {
+        let rule = &self.plan.rule;
+        let left = self.deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));
+        let idle = rule.stream_idle_timeout.filter(|_| self.accepted.peek.stream);
+        [left, rule.attempt_timeout, idle].into_iter().flatten().min()
+    }
+
+    /// A shorter wait for headers, if they are not delayed by generation. The last backend gets the full time: some send no
+    /// headers until the model has finished thinking.
+    fn headers_timeout(&self) -> Option<Duration> {
+        let Accepted { endpoint, peek, .. } = self.accepted;
+        let is_quick = peek.stream
+            || endpoint.only_counts()
+            || matches!(endpoint, ApiEndpoint::Embeddings | ApiEndpoint::Rerank);
+        self.plan.rule.trying.headers_timeout.filter(|_| is_quick && self.failover.fallback().is_some())
+    }
+
+    fn timed_out(&self, endpoint: &Endpoint) -> Failed {
+        self.timed_out_after(&endpoint.breaker, self.limit())
+    }
+
+    fn timed_out_after(&self, breaker: &Breaker, limit: Option<Duration>) -> Failed {
+        breaker.failed(self.gateway.elapsed_ms());
+        let out_of_time = self.deadline.is_some_and(|deadline| deadline <= Instant::now());
+        let timeout = if out_of_time { self.plan.rule.request_timeout } else { limit };
+        let timeout = timeout.unwrap_or_default();
+        let refusal = Refusal::UpstreamTimeout { backend: self.backend(), timeout };
+        Failed::with(refusal, if out_of_time { Again::Never } else { Again::Elsewhere })
+    }
+
+    fn broken(&self, breaker: &Breaker, reason: &str) -> Failed {
+        // One that counts in its own way may answer well.
+        if !self.accepted.endpoint.only_counts() {
+            breaker.failed(self.gateway.elapsed_ms());
+        }
+        let refusal = Refusal::BrokenAnswer { backend: self.backend(), reason: reason.to_owned() };
+        Failed::with(refusal, Again::Anywhere)
+    }
+
+    fn unreachable(&self, reason: &'static str) -> Failed {
+        Failed::with(Refusal::Unreachable { backend: self.backend(), reason }, Again::Anywhere)
+    }
+
+    fn backend(&self) -> String {
+        self.candidate().backend.name.to_string()
+    }
+}
+
+impl Failed {
+    fn for_good(refusal: Refusal) -> Self {
+        Self::with(refusal, Again::Never)
+    }
+
+    const fn with(refusal: Refusal, again: Again) -> Self {
+        Self { refusal, spent: None, did: Did::Nothing, unwanted: Additions::NONE, again, response: None }
+    }
+
+    /// The upstream may have been at it, if it had it.
+    fn at_work(self, was_sent: &AtomicBool) -> Self {
+        let did = if was_sent.load(Ordering::Relaxed) { Did::Work } else { Did::Nothing };
+        Self { did, ..self }
+    }
+
+    /// The upstream had begun to answer.
+    fn half_way(self) -> Self {
+        Self { did: Did::Work, ..self }
+    }
+
+    /// The words of servers for a path that they do not have.
+    fn knows_no_such_path(&self) -> bool {
+        matches!(&self.refusal, Refusal::Upstream { status, .. } if matches!(status.as_u16(), 404 | 405 | 501))
+    }
+}
+
+fn milliseconds(pause: Duration) -> u64 {
+    u64::try_from(pause.as_millis()).unwrap_or(u64::MAX)
+}
+
+async fn within<T>(limit: Option<Duration>, future: impl Future<Output = T>) -> Option<T> {
+    match limit {
+        Some(limit) => tokio::time::timeout(limit, future).await.ok(),
+        None => Some(future.await),
+    }
+}

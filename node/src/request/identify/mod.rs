@@ -1,0 +1,381 @@
+//! identify: who is calling? Budgets and the ledger are keyed by what this step verified, never by what a client says
+//! of itself.
+//!
+//! What callers have to prove is the rule's to say, so the rule is looked up here, and route follows it. What proved
+//! somebody is taken out of the request: it is for nobody behind us.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use http::{HeaderMap, HeaderName, HeaderValue, Uri, header};
+use serde_json::Value;
+use smallvec::SmallVec;
+use tollgate_crds::{
+    Access, Allowed, ApiKeyAccess, ClaimHeader, ConsumerTable, Door, Holder, HttpFound, Issuer, JwtAccess,
+    KeyRefused, KeySource, ResourceName, Rule,
+};
+use tollgate_runtime::clock;
+
+use super::accept::Accepted;
+use super::refusal::Refusal;
+use super::route;
+use crate::config::Active;
+use crate::identity::consumer::Consumer;
+use crate::identity::key_sets::{KeySets, Wanted};
+use crate::identity::presented::{Places, take_out, usual};
+use crate::identity::token::{Token, Unfit};
+use crate::telemetry::context::Trail;
+
+/// A caller who may go on.
+pub(crate) struct Caller {
+    pub(crate) consumer: Consumer,
+    /// The key that was presented, as budgets know it: never the key itself.
+    pub(crate) api_key: Option<Arc<str>>,
+    /// What that key is for, if not for all that the consumer may call.
+    allowed: Option<Arc<Allowed>>,
+    /// What the token says that proved it; null without one.
+    pub(crate) claims: Value,
+    /// That token; empty without one.
+    pub(crate) token: String,
+    /// The rule whose guard was passed; none where no rule serves the model.
+    pub(crate) rule: Option<Arc<Rule>>,
+}
+
+impl Caller {
+    /// Whether consumer and key may be used for a model by a rule.
+    pub(super) fn may_call(&self, rule: &Rule, model: &str) -> Result<(), Refusal> {
+        let of_consumer = self.consumer.known().map(|consumer| &consumer.allowed);
+        let all = [of_consumer, self.allowed.as_deref()];
+        let barred = all.into_iter().flatten().find_map(|allowed| allowed.call(rule, model).err());
+        let name = || self.api_key.as_deref().unwrap_or_else(|| self.consumer.name()).to_owned();
+        barred.map_or(Ok(()), |what| Err(Refusal::Barred { who: name(), what, model: model.to_owned() }))
+    }
+}
+
+/// What a caller proved, and with what.
+#[derive(Default)]
+struct Proof {
+    holder: Option<Holder>,
+    /// Where it stood.
+    sources: SmallVec<[KeySource; 1]>,
+    /// Headers that it makes, over what the client sent there.
+    headers: Vec<(HeaderName, Option<HeaderValue>)>,
+    claims: Value,
+    token: String,
+}
+
+/// Finds the caller. While no `Consumer` was written and no SecurityPolicy guards the rule, every caller is the same anonymous
+/// one: whatever key a request carries was not checked by us, so it identifies nobody.
+pub(crate) async fn caller(
+    sets: &KeySets,
+    config: &Active,
+    accepted: &mut Accepted,
+    trail: &mut Trail,
+) -> Result<Caller, Refusal> {
+    let find = |accepted: &Accepted| route::rule(config, accepted).cloned();
+    let (caller, rule) = proven(sets, config, (accepted, &find), trail).await?;
+    let consumer = for_end_user(config, accepted, caller.consumer);
+    Ok(Caller { consumer, rule, ..caller })
+}
+
+/// Who is trusted for it calls for the end user whom the body names, and budgets tell those apart like consumers. Where none
+/// does, nothing is read.
+fn for_end_user(config: &Active, accepted: &Accepted, consumer: Consumer) -> Consumer {
+    match consumer {
+        Consumer::Known(known)
+            if known.trusted_for_end_users && config.snapshot.quota.budgets.looks_at_end_users() =>
+        {
+            let named = accepted.peek.end_user(&accepted.body);
+            Consumer::Known(named.map_or(Arc::clone(&known), |name| {
+                Arc::new(tollgate_crds::Consumer { end_user: Some(name.into_owned()), ..(*known).clone() })
+            }))
+        }
+        other @ (Consumer::Known(_) | Consumer::Anonymous) => other,
+    }
+}
+
+/// The same for what is passed on, and where it leads.
+pub(crate) async fn visitor(
+    sets: &KeySets,
+    config: &Active,
+    (accepted, find): (&mut Accepted, &impl Fn(&Accepted) -> Option<HttpFound>),
+    trail: &mut Trail,
+) -> Result<(Caller, Option<HttpFound>), Refusal> {
+    proven(sets, config, (accepted, find), trail).await
+}
+
+/// What a request leads to.
+trait Guarded {
+    /// What its callers have to prove.
+    fn access(&self) -> Option<&Arc<Access>>;
+}
+
+impl Guarded for Arc<Rule> {
+    fn access(&self) -> Option<&Arc<Access>> {
+        self.access.as_ref()
+    }
+}
+
+impl Guarded for HttpFound {
+    fn access(&self) -> Option<&Arc<Access>> {
+        self.rule.rule.access.as_ref()
+    }
+}
+
+async fn proven<R: Guarded>(
+    sets: &KeySets,
+    config: &Active,
+    (accepted, find): (&mut Accepted, &impl Fn(&Accepted) -> Option<R>),
+    trail: &mut Trail,
+) -> Result<(Caller, Option<R>), Refusal> {
+    let mut rule = find(accepted);
+    let mut proof =
+        prove(sets, config, rule.as_ref().and_then(R::access), (&accepted.headers, &accepted.uri)).await?;
+    if !proof.headers.is_empty() {
+        write(&mut accepted.headers, &proof.headers);
+        let again = find(accepted);
+        let (then, now) = (rule.as_ref().and_then(R::access), again.as_ref().and_then(R::access));
+        if now.map(Arc::as_ptr) != then.map(Arc::as_ptr) {
+            // What was proven leads to a rule that asks for something else.
+            proof = prove(sets, config, now, (&accepted.headers, &accepted.uri)).await?;
+            write(&mut accepted.headers, &proof.headers);
+        }
+        rule = again;
+    }
+    let Accepted { headers, uri, .. } = accepted;
+    proof.sources.iter().for_each(|source| take_out(source, (&mut *headers, &mut *uri)));
+    take_out_others(&config.snapshot.quota.consumers, headers, uri);
+    let (consumer, api_key, allowed) = match proof.holder {
+        Some(Holder { consumer, key, allowed, .. }) => (Consumer::Known(consumer), Some(key), allowed),
+        None => (Consumer::Anonymous, None, None),
+    };
+    let api_key = api_key.filter(|key| !key.is_empty());
+    trail.consumer = Some(consumer.clone());
+    trail.api_key.clone_from(&api_key);
+    Ok((Caller { consumer, api_key, allowed, claims: proof.claims, token: proof.token, rule: None }, rule))
+}
+
+/// A client may show several keys of ours: none of them is for whoever is behind us.
+fn take_out_others(consumers: &ConsumerTable, headers: &mut HeaderMap, uri: &mut Uri) {
+    for source in usual() {
+        let places = Places { headers, query: uri.query().unwrap_or_default() };
+        if places.find(source).is_some_and(|key| consumers.find(key.as_bytes(), 0).is_ok()) {
+            take_out(source, (headers, uri));
+        }
+    }
+}
+
+/// Lets in whoever proves what some rule at a door asks for: what was proven there. Which rule the request leads to is not known
+/// yet, as its body says so.
+pub(crate) async fn may_enter(
+    sets: &KeySets,
+    config: &Active,
+    door: Option<Door>,
+    head: (&HeaderMap, &Uri),
+) -> Result<Option<Holder>, Refusal> {
+    let guards = door.map_or(&[][..], |door| config.snapshot.routes.guards(door));
+    let mut refusal = None;
+    for access in guards {
+        match prove(sets, config, access.as_ref(), head).await {
+            Ok(proof) => return Ok(proof.holder),
+            Err(why) => refusal = Some(why),
+        }
+    }
+    match refusal {
+        Some(refusal) => Err(refusal),
+        None => prove(sets, config, None, head).await.map(|proof| proof.holder),
+    }
+}
+
+fn write(headers: &mut HeaderMap, made: &[(HeaderName, Option<HeaderValue>)]) {
+    for (name, value) in made {
+        headers.remove(name);
+        if let Some(value) = value {
+            headers.insert(name, value.clone());
+        }
+    }
+}
+
+/// What the rule's policy asks for; where that proves nobody, what Consumers ask for.
+async fn prove(
+    sets: &KeySets,
+    config: &Active,
+    access: Option<&Arc<Access>>,
+    (headers, uri): (&HeaderMap, &Uri),
+) -> Result<Proof, Refusal> {
+    let mut proof = Proof::default();
+    let places = Places { headers, query: uri.query().unwrap_or_default() };
+    if let Some(access) = access {
+        let Access { policy: _, jwt, api_keys, cors: _ } = &**access;
+        if let Some(keys) = api_keys {
+            by_policy(config, keys, &places, &mut proof)?;
+        }
+        if let Some(tokens) = jwt {
+            by_token(sets, config, tokens, &places, &mut proof).await?;
+        }
+    }
+    if proof.holder.is_none() && !config.snapshot.quota.consumers.is_open() {
+        let (holder, source) = known(sets, config, &places).await?;
+        proof.holder = Some(holder);
+        proof.sources.push(source);
+    }
+    Ok(proof)
+}
+
+/// One of the policy's own clients. A client that is a Consumer as well, by the same key, is that one.
+fn by_policy(
+    config: &Active,
+    keys: &ApiKeyAccess,
+    places: &Places<'_>,
+    proof: &mut Proof,
+) -> Result<(), Refusal> {
+    let ApiKeyAccess { clients, sources, client_header, sanitize: _ } = keys;
+    let presented = sources.iter().find_map(|source| Some((source, places.find(source)?)));
+    let (source, key) = presented.ok_or(Refusal::NoKey)?;
+    let now_s = now_s();
+    let client = clients.find(key.as_bytes(), now_s).map_err(refused)?;
+    let consumer = config.snapshot.quota.consumers.find(key.as_bytes(), now_s);
+    proof.holder = Some(consumer.unwrap_or(client).clone());
+    proof.sources.push(source.clone());
+    if let Some(name) = client_header {
+        let id = client.consumer.user.as_ref().and_then(|id| HeaderValue::from_str(id).ok());
+        proof.headers.push((name.clone(), id));
+    }
+    Ok(())
+}
+
+/// A token of one of the policy's issuers. Its subject is a Consumer, or else a caller of its own.
+async fn by_token(
+    sets: &KeySets,
+    config: &Active,
+    JwtAccess { issuers, optional }: &JwtAccess,
+    places: &Places<'_>,
+    proof: &mut Proof,
+) -> Result<(), Refusal> {
+    // Nobody but an issuer says what it claims.
+    let claims = issuers.iter().flat_map(|issuer| &issuer.claims);
+    proof.headers.extend(claims.map(|claim| (claim.header.clone(), None)));
+    let mut refusal = None;
+    for issuer in issuers {
+        for source in &issuer.sources {
+            let Some(text) = places.find(source) else { continue };
+            match verified(sets, issuer, &text).await {
+                Ok(token) => {
+                    let value = |claim: &ClaimHeader| HeaderValue::try_from(token.claim(&claim.claim)?).ok();
+                    let claims = issuer.claims.iter();
+                    proof.headers.extend(claims.map(|claim| (claim.header.clone(), value(claim))));
+                    proof.sources.push(source.clone());
+                    let subject =
+                        token.subject().map_err(|why| Refusal::BadToken { reason: why.reason() })?;
+                    let consumer = config.snapshot.quota.consumers.by_subject(token.issuer(), subject);
+                    let named = consumer.map(|consumer| holder(Arc::clone(consumer)));
+                    let own = || proof.holder.take().unwrap_or_else(|| stranger(issuer, subject));
+                    proof.holder = Some(named.unwrap_or_else(own));
+                    proof.claims = token.into_claims();
+                    proof.token = text.into_owned();
+                    return Ok(());
+                }
+                Err(why) => refusal = Some(why),
+            }
+        }
+    }
+    match refusal {
+        Some(refusal) => Err(refusal),
+        None if *optional => Ok(()),
+        None => Err(Refusal::NoToken),
+    }
+}
+
+/// The token, if it is what it says.
+async fn verified<'t>(sets: &KeySets, issuer: &Issuer, text: &'t str) -> Result<Token<'t>, Refusal> {
+    let bad = |why: Unfit| Refusal::BadToken { reason: why.reason() };
+    let token = Token::parse(text).map_err(bad)?;
+    let keys = async |wanted| {
+        let keys = sets.of(&issuer.jwks, wanted).await;
+        keys.map_err(|reason| {
+            tracing::warn!(issuer = %issuer.name, %reason, "tokens can't be verified");
+            Refusal::NoKeySet { issuer: issuer.name.clone() }
+        })
+    };
+    let mut verdict = token.verify(issuer, &*keys(Wanted::Any).await?, now_s());
+    if verdict == Err(Unfit::NoKey) {
+        verdict = token.verify(issuer, &*keys(Wanted::Newer).await?, now_s());
+    }
+    verdict.map(|()| token).map_err(bad)
+}
+
+/// The subject of a token that no Consumer claims.
+fn stranger(issuer: &Issuer, subject: &str) -> Holder {
+    let (namespace, _) = issuer.name.split_once('/').unwrap_or_default();
+    holder(Arc::new(tollgate_crds::Consumer {
+        name: ResourceName::new(namespace, subject),
+        full_name: format!("{}/{subject}", issuer.name),
+        organization: None,
+        team: None,
+        user: Some(subject.to_owned()),
+        labels: BTreeMap::new(),
+        trusted_for_end_users: false,
+        allowed: Allowed::default(),
+        end_user: None,
+    }))
+}
+
+/// Who came with a token has no key.
+fn holder(consumer: Arc<tollgate_crds::Consumer>) -> Holder {
+    Holder { consumer, key: "".into(), not_after_s: None, allowed: None }
+}
+
+/// A Consumer, by a key or by a token of an issuer that some policy knows.
+async fn known(sets: &KeySets, config: &Active, places: &Places<'_>) -> Result<(Holder, KeySource), Refusal> {
+    let quota = &config.snapshot.quota;
+    let refusal = match by_key(&quota.consumers, places) {
+        Ok(found) => return Ok(found),
+        Err(refusal) => refusal,
+    };
+    let (name, prefix) = (header::AUTHORIZATION, "Bearer ");
+    let text = places.header(&name, prefix);
+    let Some((text, token)) = text.and_then(|text| Some((text, Token::parse(text).ok()?))) else {
+        return Err(refusal);
+    };
+    let mut refusal = refusal;
+    for issuer in quota.issuers.of(token.issuer()) {
+        match verified(sets, issuer, text).await {
+            Ok(token) => {
+                let subject = token.subject().map_err(|why| Refusal::BadToken { reason: why.reason() })?;
+                if let Some(consumer) = quota.consumers.by_subject(token.issuer(), subject) {
+                    let source = KeySource::Header { name, prefix: prefix.into() };
+                    return Ok((holder(Arc::clone(consumer)), source));
+                }
+                refusal = Refusal::BadToken { reason: "its subject is no consumer here" };
+            }
+            Err(why) => refusal = why,
+        }
+    }
+    Err(refusal)
+}
+
+/// A key of a Consumer, wherever SDKs put theirs: with keys for others beside it, the one that is known counts.
+fn by_key(consumers: &ConsumerTable, places: &Places<'_>) -> Result<(Holder, KeySource), Refusal> {
+    let now_s = now_s();
+    let mut refusal = Refusal::NoKey;
+    for source in usual() {
+        let Some(key) = places.find(source) else { continue };
+        match consumers.find(key.as_bytes(), now_s) {
+            Ok(holder) => return Ok((holder.clone(), source.clone())),
+            Err(why) if !matches!(refusal, Refusal::ExpiredKey { .. }) => refusal = refused(why),
+            Err(_) => {}
+        }
+    }
+    Err(refusal)
+}
+
+fn now_s() -> u64 {
+    clock::unix_ms() / 1_000
+}
+
+fn refused(why: KeyRefused) -> Refusal {
+    match why {
+        KeyRefused::Unknown => Refusal::UnknownKey,
+        KeyRefused::Expired { key } => Refusal::ExpiredKey { key },
+    }
+}

@@ -1,0 +1,182 @@
+//! A program as a server of Streamable HTTP, on a socket that only this user reaches. It has no sessions: whichever node a client
+//! comes to, one process there serves it.
+
+use std::convert::Infallible;
+use std::fs::{self, DirBuilder};
+use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::stream::unfold;
+use http::{Method, Request, Response, StatusCode, header};
+use http_body_util::combinators::UnsyncBoxBody;
+use http_body_util::{BodyExt, Full, Limited, StreamBody};
+use hyper::body::{Frame, Incoming};
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::TokioIo;
+use tokio::net::{UnixListener, UnixStream};
+use tokio::sync::{broadcast, mpsc};
+use tollgate_api::mcp::{Block, Fault, Kind, Message};
+
+use super::process::Process;
+use crate::config::mcp_servers::{Program, folder};
+
+type Body = UnsyncBoxBody<Bytes, Infallible>;
+
+/// Between two starts of a program that ends; the pause grows up to the longer one.
+const PAUSES: [Duration; 2] = [Duration::from_secs(1), Duration::from_mins(1)];
+/// The largest message of a client.
+const LARGEST: usize = 32 * 1024 * 1024;
+
+/// Runs a program and serves it, again and again.
+pub(super) async fn serve(program: Program) {
+    let mut pause = PAUSES[0];
+    loop {
+        match once(&program).await {
+            Ok(()) => {
+                tracing::warn!(server = %program.name, "the program has ended, and is started again");
+                pause = PAUSES[0];
+            }
+            Err(error) => {
+                tracing::warn!(server = %program.name, %error, "the program does not serve");
+                pause = (pause * 2).min(PAUSES[1]);
+            }
+        }
+        tokio::time::sleep(pause).await;
+    }
+}
+
+async fn once(program: &Program) -> Result<(), String> {
+    let socket = program.socket();
+    // Another node on this machine may serve the same program: it is as good as an own one.
+    while UnixStream::connect(&socket).await.is_ok() {
+        tokio::time::sleep(PAUSES[0]).await;
+    }
+    let (process, _child) = Process::start(program).await?;
+    let listener = bind(&socket).map_err(|error| format!("{}: {error}", socket.display()))?;
+    tracing::info!(server = %program.name, "a program serves tools");
+    let accept = async {
+        loop {
+            let Ok((stream, _)) = listener.accept().await else { return };
+            let process = Arc::clone(&process);
+            tokio::spawn(async move {
+                let answer = service_fn(|request| {
+                    let process = Arc::clone(&process);
+                    async move { Ok::<_, Infallible>(answer(&process, request).await) }
+                });
+                let connection = http1::Builder::new().serve_connection(TokioIo::new(stream), answer);
+                let mut connection = std::pin::pin!(connection);
+                tokio::select! {
+                    _ = connection.as_mut() => return,
+                    () = process.ended() => connection.as_mut().graceful_shutdown(),
+                }
+                // The next request has to find the next process.
+                let _what_is_left_is_told = tokio::time::timeout(PAUSES[0], connection).await;
+            });
+        }
+    };
+    tokio::select! {
+        () = process.ended() => {}
+        () = accept => {}
+    }
+    let _another_node_may_have_it_by_now = fs::remove_file(&socket);
+    Ok(())
+}
+
+fn bind(socket: &Path) -> std::io::Result<UnixListener> {
+    let folder = folder();
+    DirBuilder::new().recursive(true).mode(0o700).create(&folder)?;
+    let there = fs::symlink_metadata(&folder)?;
+    // What is closed to others, and where this user can write, is its own.
+    if !there.is_dir() || there.permissions().mode() & 0o077 != 0 {
+        return Err(std::io::Error::other("its folder is open to others"));
+    }
+    let _nobody_answers_there = fs::remove_file(socket);
+    UnixListener::bind(socket)
+}
+
+async fn answer(process: &Process, request: Request<Incoming>) -> Response<Body> {
+    match *request.method() {
+        Method::GET => {
+            let notices = unfold(process.notices.subscribe(), async |mut notices| {
+                loop {
+                    match notices.recv().await {
+                        Ok(message) => return Some((Ok(event(message)), notices)),
+                        Err(broadcast::error::RecvError::Lagged(_)) => {}
+                        Err(broadcast::error::RecvError::Closed) => return None,
+                    }
+                }
+            });
+            return stream(StreamBody::new(notices).boxed_unsync());
+        }
+        Method::POST => {}
+        _ => return whole(StatusCode::METHOD_NOT_ALLOWED, Vec::new()),
+    }
+    let Ok(body) = Limited::new(request.into_body(), LARGEST).collect().await else {
+        return whole(StatusCode::PAYLOAD_TOO_LARGE, Vec::new());
+    };
+    let message = match Message::read(&body.to_bytes()) {
+        Ok(message) => message,
+        Err(fault) => return whole(fault.status, fault.to_json(None)),
+    };
+    let id = message.id().map(ToOwned::to_owned);
+    match (message.kind(), &id) {
+        (Kind::Request { method }, Some(id)) => match method.as_str() {
+            "initialize" => return whole(StatusCode::OK, Message::result(id, &process.greeting)),
+            // It was greeted as one with sessions.
+            "server/discover" => {
+                let fault = Fault::unknown_method(method, true);
+                return whole(fault.status, fault.to_json(Some(id)));
+            }
+            _ => {}
+        },
+        (Kind::Request { .. } | Kind::Notification { .. } | Kind::Answer, _) => {
+            return whole(StatusCode::ACCEPTED, Vec::new());
+        }
+    }
+    let wants_progress =
+        message.params().object("_meta").is_some_and(|meta| meta.get("progressToken").is_some());
+    let ended = |why: &str| Fault::new(StatusCode::OK, -32_000, why).to_json(id.as_deref());
+    let mut answers = match process.ask(message).await {
+        Ok(answers) => answers,
+        Err(why) => return whole(StatusCode::OK, ended(&why)),
+    };
+    if wants_progress {
+        let answers = unfold(answers, async |mut answers: mpsc::Receiver<Vec<u8>>| {
+            let message = answers.recv().await?;
+            Some((Ok(event(message)), answers))
+        });
+        return stream(StreamBody::new(answers).boxed_unsync());
+    }
+    let answer = answers.recv().await;
+    whole(StatusCode::OK, answer.unwrap_or_else(|| ended("the program ended before it answered")))
+}
+
+fn event(data: Vec<u8>) -> Frame<Bytes> {
+    let mut out = Vec::new();
+    Block { data, ..Block::default() }.write(&mut out);
+    Frame::data(out.into())
+}
+
+fn stream(body: Body) -> Response<Body> {
+    let mut response = Response::new(body);
+    response
+        .headers_mut()
+        .insert(header::CONTENT_TYPE, header::HeaderValue::from_static("text/event-stream"));
+    response
+}
+
+fn whole(status: StatusCode, body: Vec<u8>) -> Response<Body> {
+    let has_body = !body.is_empty();
+    let mut response = Response::new(Full::new(Bytes::from(body)).boxed_unsync());
+    *response.status_mut() = status;
+    if has_body {
+        response
+            .headers_mut()
+            .insert(header::CONTENT_TYPE, header::HeaderValue::from_static("application/json"));
+    }
+    response
+}

@@ -1,0 +1,169 @@
+//! meter: what did the answer cost, and how fast did it come? Watches the bytes pass; holds none of them up.
+
+use std::time::Instant;
+
+use tollgate_api::exchange::Seen;
+use tollgate_ratelimit::modalities::{Modalities, Tokens};
+use tollgate_ratelimit::price::Aside;
+use tollgate_ratelimit::searches::Searches;
+use tollgate_ratelimit::{Certainty, Usage};
+
+use super::forward::Reply;
+use super::route::Plan;
+use crate::telemetry::pace::Pace;
+
+/// Bytes of text that one token stands for where the provider gave no count: the usual figure for English prose.
+const BYTES_PER_TOKEN: u64 = 4;
+
+/// An answer that is being watched.
+pub(crate) struct Metered {
+    pub(crate) reply: Reply,
+    pub(crate) plan: Plan,
+    pub(crate) pace: Pace,
+}
+
+/// Begins to watch.
+pub(crate) fn observe(reply: Reply, plan: Plan) -> Metered {
+    let mut metered = Metered { reply, plan, pace: Pace::default() };
+    metered.tick(Instant::now());
+    metered
+}
+
+impl Metered {
+    /// To be called after each chunk, with the time: notes it if output came.
+    pub(crate) fn tick(&mut self, now: Instant) {
+        if self.reply.reading.seen().output_events > 0 {
+            self.pace.record(now);
+        }
+    }
+}
+
+/// What passed, in tokens.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Counted {
+    pub(crate) usage: Usage,
+    /// What is billed apart, and the ledger does not tell apart.
+    pub(crate) aside: Aside,
+    pub(crate) certainty: Certainty,
+}
+
+/// What passed: the provider's figures, or a count of what passed where it gave none.
+///
+/// `request_bytes` bounds the input, unless it has sound or images; a chunk that carried output was at least one token.
+pub(crate) fn count(seen: &Seen, request_bytes: usize) -> Counted {
+    let (usage, certainty) = usage(seen, request_bytes);
+    let hour_cache_input = seen.usage.map_or(0, |reported| reported.hour_cache_input);
+    let aside = Aside {
+        hour_cache_input,
+        searches: searches(seen.searched.billed),
+        modalities: modalities(seen, &usage),
+    };
+    Counted { usage, aside, certainty }
+}
+
+/// The same figures for whoever prices them.
+pub(crate) fn searches(made: tollgate_api::searches::Searches) -> Searches {
+    let tollgate_api::searches::Searches { web, files } = made;
+    Searches { web, files }
+}
+
+/// The parts of `usage` that are sound and images.
+fn modalities(seen: &Seen, usage: &Usage) -> Modalities {
+    let tollgate_api::modalities::Modalities { audio, images } = seen.modalities;
+    let tokens = |tollgate_api::modalities::Tokens { input, cached_input, output }| Tokens {
+        input,
+        cached_input,
+        // What nobody counts is made of nothing else.
+        output: if seen.usage.is_none() && seen.likely.is_some() { usage.output } else { output },
+    };
+    Modalities { audio: tokens(audio), images: tokens(images) }
+}
+
+/// Tokens that a request of text likely has.
+pub(crate) fn likely_input(request_bytes: usize) -> u64 {
+    (request_bytes as u64).div_ceil(BYTES_PER_TOKEN)
+}
+
+fn usage(seen: &Seen, request_bytes: usize) -> (Usage, Certainty) {
+    let passed = seen.output_events.max(seen.output_bytes.div_ceil(BYTES_PER_TOKEN));
+    let passed = seen.likely.map_or(passed, |likely| likely.output.max(passed));
+    let input = seen.likely.map_or_else(|| likely_input(request_bytes), |likely| likely.input);
+    match seen.usage {
+        _ if seen.free => (Usage::default(), Certainty::Reported),
+        Some(reported) if seen.complete && reported.input > 0 => (converted(reported), Certainty::Reported),
+        Some(reported) => {
+            let mut usage = converted(reported);
+            // No request is without input: a provider that says so left it out.
+            usage.input = if usage.input == 0 { input } else { usage.input };
+            // Anthropic tells the input at the start; the output so far is at least what passed.
+            usage.output = if seen.complete { usage.output } else { usage.output.max(passed) };
+            usage.total = usage.input.saturating_add(usage.output);
+            (usage, Certainty::Estimated)
+        }
+        None => {
+            let usage =
+                Usage { input, output: passed, total: input.saturating_add(passed), ..Usage::default() };
+            (usage, Certainty::Estimated)
+        }
+    }
+}
+
+fn converted(reported: tollgate_api::canonical::Usage) -> Usage {
+    let tollgate_api::canonical::Usage {
+        input,
+        cached_input,
+        cache_creation_input,
+        hour_cache_input: _,
+        output,
+        reasoning,
+        total,
+    } = reported;
+    Usage { input, cached_input, cache_creation_input, output, reasoning, total }
+}
+
+/// The same figures for whoever reads answers.
+pub(crate) fn reported(usage: Usage) -> tollgate_api::canonical::Usage {
+    let Usage { input, cached_input, cache_creation_input, output, reasoning, total } = usage;
+    tollgate_api::canonical::Usage {
+        input,
+        cached_input,
+        cache_creation_input,
+        hour_cache_input: 0,
+        output,
+        reasoning,
+        total,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_providers_figures_first_then_a_count_of_what_passed() {
+        let reported =
+            tollgate_api::canonical::Usage { input: 10, output: 3, total: 13, ..Default::default() };
+        let no_input = tollgate_api::canonical::Usage { input: 0, ..reported };
+        let seen = |usage, complete, output_bytes, output_events| Seen {
+            usage,
+            complete,
+            output_bytes,
+            output_events,
+            ..Seen::default()
+        };
+        #[rustfmt::skip]
+        let cases = [
+            // seen                              input output certainty              why
+            (seen(Some(reported), true, 999, 99), 10,  3, Certainty::Reported,  "the provider counts, not we"),
+            (seen(Some(reported), false, 40, 5),  10, 10, Certainty::Estimated, "input is known, output passed on"),
+            (seen(Some(reported), false, 0, 0),   10,  3, Certainty::Estimated, "it said three already"),
+            (seen(Some(no_input), true, 999, 9),  25,  3, Certainty::Estimated, "input is never nothing"),
+            (seen(None, true, 40, 5),             25, 10, Certainty::Estimated, "a provider that never says"),
+            (seen(None, false, 5, 5),             25,  5, Certainty::Estimated, "a chunk is a token at least"),
+        ];
+        for (seen, input, output, certainty, why) in cases {
+            let (usage, got) = usage(&seen, 100);
+            assert_eq!((usage.input, usage.output, got), (input, output, certainty), "{why}");
+        }
+    }
+}

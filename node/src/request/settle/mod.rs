@@ -1,0 +1,149 @@
+//! settle: the answer goes out, and when it is over, however it is over, the hold ends and the ledger knows.
+
+use std::task::{Context, Poll};
+
+use http::{HeaderMap, HeaderName, HeaderValue, Response, header};
+use tollgate_api::exchange::Mode;
+use tollgate_crds::{Cost, CostFacts};
+use tollgate_ratelimit::Certainty;
+use tollgate_ratelimit::money::format_usd;
+
+use super::accept::LONGEST_MODEL;
+use super::admit::Admission;
+use super::admit::Funds;
+use super::forward::Content;
+use super::gateway::Gateway;
+use super::meter::{self, Metered};
+use super::stream::{Flow, ReplyBody};
+use super::translate::hop;
+use crate::telemetry::context::{End, Trail};
+
+/// What the answer cost, in dollars.
+const COST: HeaderName = HeaderName::from_static("x-tollgate-cost-usd");
+/// The budget that had no more for it.
+const ENDED_BY: HeaderName = HeaderName::from_static("x-tollgate-ended-by");
+/// Headers that come to an upstream's: of a budget or two, and of the connection.
+const TOLD: usize = 8;
+
+/// What has to happen when an answer is over. Dropped, it happens too: a client that went away is charged for what
+/// passed.
+pub(crate) struct Settling {
+    admission: Option<Admission>,
+    trail: Trail,
+}
+
+/// Hands the answer to the client; the settlement follows it.
+pub(crate) fn when_done(
+    gateway: &Gateway,
+    mut metered: Metered,
+    admission: Admission,
+    trail: &mut Trail,
+) -> Response<ReplyBody> {
+    let status = metered.reply.status;
+    // Not kept for the length of the answer: each value holds on to the buffer that it was read into.
+    let upstream = std::mem::take(&mut metered.reply.headers);
+    let mut headers = answer_headers(&upstream, metered.reply.reading.mode());
+    admission.tell(gateway, trail.dialect(), &mut headers);
+    drop(upstream);
+    trail.status = status;
+    let mut settling = Settling { admission: Some(admission), trail: trail.take() };
+
+    let body = match std::mem::replace(&mut metered.reply.content, Content::Whole(Vec::new())) {
+        Content::Whole(ready) => {
+            settling.trail.end = End::Whole;
+            if let Some(scarce) = metered.reply.cut_by.take() {
+                settling.trail.landed(scarce);
+            }
+            settling.trail.reply_bytes = ready.iter().map(|piece| piece.len() as u64).sum();
+            settling.finish(&metered);
+            told(&settling.trail, &mut headers);
+            ReplyBody::pieces(ready)
+        }
+        Content::Flowing(ready, upstream) => ReplyBody::flow(Flow::new(ready, upstream, metered, settling)),
+    };
+    let mut response = Response::new(body);
+    *response.status_mut() = status;
+    *response.headers_mut() = headers;
+    response
+}
+
+impl Settling {
+    /// The request's trail, for what the rest of the answer adds to it.
+    pub(crate) fn trail(&mut self) -> &mut Trail {
+        &mut self.trail
+    }
+
+    /// Whether more of the answer may be taken; pending while that is being asked.
+    pub(crate) fn poll_funds(&mut self, context: &mut Context<'_>, metered: &Metered) -> Poll<Funds> {
+        let Some(admission) = &mut self.admission else { return Poll::Ready(Funds::Enough) };
+        let funds = admission.poll_funds(context, metered.reply.reading.seen());
+        if funds == Poll::Ready(Funds::Short) {
+            self.trail.landed(admission.short_of());
+        }
+        funds
+    }
+
+    /// Books what passed and ends the hold. Only the first call counts.
+    pub(crate) fn finish(&mut self, metered: &Metered) {
+        let Some(mut admission) = self.admission.take() else { return };
+        let seen = metered.reply.reading.seen();
+        let counted = meter::count(seen, self.trail.request_bytes);
+        let rule = &metered.plan.rule;
+        if let Some(model) = &seen.response_model {
+            admission.answered_by(model, &metered.plan.config.snapshot.quota.prices);
+        }
+        let kept_short = admission.kept_short(&counted).filter(|_| self.trail.end == End::Whole);
+        self.trail.cost_nano_usd = admission.settle(counted, seen);
+        drop(admission);
+        if let Some(scarce) = kept_short {
+            self.trail.landed(scarce);
+        }
+
+        let named = seen.response_model.as_ref().filter(|model| model.len() <= LONGEST_MODEL);
+        self.trail.response_model = named.cloned();
+        self.trail.metered(counted.usage, counted.certainty, metered.pace);
+        if seen.complete && !seen.failed && counted.certainty == Certainty::Reported {
+            self.trail.costs = costs(&rule.costs, metered, &self.trail);
+        }
+    }
+}
+
+/// `llmRequestCosts`, evaluated once, at the end of a successful answer.
+fn costs(costs: &[Cost], metered: &Metered, trail: &Trail) -> Vec<(String, Result<u64, String>)> {
+    if costs.is_empty() {
+        return Vec::new();
+    }
+    let rule = &metered.plan.rule;
+    let backend = &rule.candidates[trail.candidate].backend.name;
+    let backend = format!("{}.{}", backend.name, backend.namespace);
+    let facts = CostFacts {
+        model: trail.request_model(),
+        backend: &backend,
+        route_name: &rule.route.name,
+        usage: metered.reply.reading.seen().usage.unwrap_or_default(),
+    };
+    costs.iter().map(|cost| (cost.metadata_key.clone(), cost.evaluate(&facts))).collect()
+}
+
+/// What is known of an answer that is whole before its client hears of it: what it cost, and who ended it.
+fn told(trail: &Trail, headers: &mut HeaderMap) {
+    let cost =
+        trail.cost_nano_usd.map(|cost| HeaderValue::try_from(format_usd(cost).trim_end_matches(" USD")));
+    let ended_by = trail.budget.as_deref().map(HeaderValue::try_from);
+    for (name, value) in [(COST, cost), (ENDED_BY, ended_by)] {
+        if let Some(Ok(value)) = value {
+            headers.insert(name, value);
+        }
+    }
+}
+
+/// The upstream's response headers that the client receives.
+pub(super) fn answer_headers(upstream: &HeaderMap, mode: Mode) -> HeaderMap {
+    let mut headers = HeaderMap::with_capacity(upstream.len() + TOLD);
+    for (name, value) in hop::told_to_clients(upstream) {
+        if mode == Mode::Pass || *name != header::CONTENT_LENGTH {
+            headers.append(name.clone(), value.clone());
+        }
+    }
+    headers
+}
