@@ -13,10 +13,10 @@ use tokio::time::{Instant, sleep};
 use tollgate_cluster::gossip::view::Duty;
 use tollgate_cluster::identity::home::Home;
 use tollgate_cluster::identity::token::JoinToken;
-use tollgate_cluster::run::{Door, Node, Settings};
+use tollgate_cluster::run::{Door, Node, Settings, Wallets};
 use tollgate_cluster::state::Proposal;
 use tollgate_cluster::state::nodes::Farewell;
-use tollgate_cluster::wallet::{Wallets, clock};
+use tollgate_cluster::wallet::clock;
 use tollgate_runtime::files;
 use tollgate_runtime::stop::told_to_stop;
 

@@ -5,23 +5,10 @@ use metrics::{counter, gauge};
 use openraft::Instant as _;
 
 use crate::gossip::{run as gossiping, socket};
-use crate::run::Node;
-use crate::wallet::{NodeWalletStats, Wallets};
+use crate::run::{Node, Wallets};
+use crate::wallet::NodeWalletStats;
+use crate::wallet::metric_names::{COMMIT, DENIED, FLUSH, GRANTED, RECALLED, ROUND_TRIP, WAIT};
 
-/// How long an entry takes from its proposal here until it is applied here.
-pub(crate) const COMMIT: &str = "tollgate.raft.commit.seconds";
-/// How long the journal takes to be safe against lost power.
-pub(crate) const FLUSH: &str = "tollgate.journal.flush.seconds";
-/// A batch's way to the leader and back.
-pub(crate) const ROUND_TRIP: &str = "tollgate.batches.round_trip.seconds";
-/// How long requests waited that had to wait for a lease.
-pub(crate) const WAIT: &str = "tollgate.leases.wait.seconds";
-/// Leases that the ledger granted, or raised.
-pub(crate) const GRANTED: &str = "tollgate.leases.granted";
-/// Leases that the ledger asked to be given back in part.
-pub(crate) const RECALLED: &str = "tollgate.leases.recalled";
-/// What the ledger did not grant, by its reason.
-pub(crate) const DENIED: &str = "tollgate.leases.denied";
 /// Records that the journal took.
 const RECORDS: &str = "tollgate.journal.records";
 

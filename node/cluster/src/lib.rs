@@ -8,11 +8,14 @@
 //!  identity                               who may speak at all: cluster id, node id, certificates, join token
 //!  run                                    all of it put together: one node
 //!  wallet ──▶ transport ──▶ raft          what this node's requests spend, told to the leader
+//!  consensus                              one Raft group on this node: its log, its replica and its handlers
 //!  regional                               a second log in a large region, which lends to its nodes
 //! ```
 //!
 //! A crate of its own so that openraft's generics are built once, and so that nothing here can depend on requests.
 
+pub mod clock;
+mod consensus;
 pub mod engine;
 pub mod figures;
 pub mod gossip;

@@ -34,7 +34,7 @@ pub(crate) const DROPPED: &str = "tollgate.gossip.datagrams_dropped";
 
 /// Wall-clock time since 1970-01-01 UTC, in milliseconds.
 pub(super) fn unix_ms() -> u64 {
-    crate::wallet::clock::stamp().0 // A clock that jumps for a moment would make all datagrams look old.
+    crate::clock::stamp().0 // A clock that jumps for a moment would make all datagrams look old.
 }
 
 /// Makes sealed sockets of one that is bound already.

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 
 use chitchat::{ChitchatId, NodeState};
 
-use crate::raft::types::Member;
+use crate::state::nodes::Member;
 
 /// A node's id in Raft.
 pub type NodeId = u64;

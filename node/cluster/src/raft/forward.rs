@@ -15,12 +15,12 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::state_machine::StateMachine;
 use super::types::{Member, Types};
+use crate::clock::stamp;
 use crate::planted::{Planted, planted};
 use crate::state::{Applied, Proposal};
 use crate::transport::envelope::{pack, unpack};
 use crate::transport::refusal::Leader;
 use crate::transport::{CallError, Handlers, Lane, Method, Peers, Refusal, Target};
-use crate::wallet::clock::stamp;
 
 /// Between two questions who the leader is. An election takes longer.
 const PAUSE: Duration = Duration::from_millis(20);

@@ -1,13 +1,11 @@
 //! What openraft is generic over, chosen once.
 
-use std::fmt;
-
 use openraft::alias::{EntryOf, LogIdOf, SnapshotMetaOf, SnapshotOf, StoredMembershipOf};
 use openraft::impls::leader_id_std::LeaderId;
 use openraft::{EntryPayload, RaftTypeConfig};
-use serde::{Deserialize, Serialize};
 
 use crate::snapshots::SnapshotFile;
+pub use crate::state::nodes::Member;
 use crate::state::{Applied, Proposal};
 
 openraft::declare_raft_types!(
@@ -59,22 +57,3 @@ pub type Memberships = StoredMembershipOf<Types>;
 pub type SnapshotHead = SnapshotMetaOf<Types>;
 /// A snapshot and what it says of itself.
 pub type SnapshotOfState = SnapshotOf<Types, SnapshotFile>;
-
-/// A node as the membership knows it. Its id is handed out by the cluster and never used again.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Member {
-    /// A label for people.
-    pub name: String,
-    /// Where its peers reach it: `host:port`, mutual TLS.
-    pub address: String,
-    /// Where it stands: leases hide the way to the leader, and voters are spread.
-    pub region: String,
-    /// A part of the region that fails alone.
-    pub zone: String,
-}
-
-impl fmt::Display for Member {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} at {}", self.name, self.address)
-    }
-}

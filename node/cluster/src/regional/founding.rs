@@ -10,11 +10,11 @@ use tollgate_ratelimit::ledger::command::NodeId;
 use tollgate_ratelimit::ledger::regions::{MOST_REGIONS, Phase, RegionCommand};
 
 use super::{Setup, VOTERS};
+use crate::clock::stamp;
 use crate::gossip::view::{Duty, View};
 use crate::raft::state_machine::StateMachine;
 use crate::raft::types::Types;
 use crate::state::{Proposal, State};
-use crate::wallet::clock::stamp;
 
 const BEAT: Duration = Duration::from_millis(500);
 const WRITE: Duration = Duration::from_secs(5);

@@ -23,12 +23,12 @@ use tokio::time::{Instant, sleep};
 use tollgate_ratelimit::ledger::command::{NodeId, SessionId};
 use tollgate_ratelimit::ledger::regions::{Borrower, Group, Phase};
 
+use crate::consensus::{Consensus, ConsensusError};
 use crate::gossip::Gossip;
 use crate::identity::home::Home;
 use crate::raft::forward::Forward;
 use crate::raft::replica::Replica;
 use crate::raft::types::Member;
-use crate::run::{Consensus, StartError};
 use crate::transport::handlers::GroupHandlers;
 use crate::transport::refusal::Leader;
 use crate::transport::{Handlers, Peers};
@@ -145,11 +145,11 @@ impl Groups {
         }
     }
 
-    async fn start(&self, id: SessionId) -> Result<(), StartError> {
+    async fn start(&self, id: SessionId) -> Result<(), ConsensusError> {
         let (setup, folder) = (Arc::clone(&self.setup), self.setup.folder(id));
         let made = DirBuilder::new().recursive(true).mode(0o700).create(&folder);
         made.and_then(|()| folder.ancestors().take(3).try_for_each(|one| File::open(one)?.sync_all()))
-            .map_err(|error| StartError::Disk("the group's folder", error))?;
+            .map_err(|error| ConsensusError::Disk("the group's folder", error))?;
         let (name, mut handlers) =
             (setup.home.lock().unwrap_or_else(PoisonError::into_inner).name(), Handlers::default());
         let consensus =
@@ -229,8 +229,7 @@ impl Part {
             sleep(LOOK).await;
         }
         loop {
-            match NodeWallet::open(&self.consensus, Arc::clone(&self.setup.home), &self.setup.folder(self.id))
-                .await
+            match self.consensus.open_wallet(Arc::clone(&self.setup.home), &self.setup.folder(self.id)).await
             {
                 Ok(wallet) => return drop(self.wallet.set(wallet)),
                 Err(error) => tracing::warn!(group = self.id.0, "no session in the region's group: {error}"),

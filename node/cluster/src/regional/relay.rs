@@ -10,11 +10,11 @@ use tollgate_ratelimit::ledger::command::NodeId;
 use tollgate_ratelimit::ledger::regions::{Notices, RegionCommand};
 
 use super::{Part, VOTERS};
+use crate::clock::stamp;
 use crate::raft::forward::Forward;
 use crate::state::cluster::{Founding, Secrets};
 use crate::state::quota::REGIONS_FORMAT;
 use crate::state::{Proposal, State};
-use crate::wallet::clock::stamp;
 
 const BEAT: Duration = Duration::from_millis(10);
 const FOLLOWER_BEAT: Duration = Duration::from_millis(100);

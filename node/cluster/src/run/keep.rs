@@ -8,10 +8,10 @@ use std::time::{Duration, SystemTime};
 use openraft::async_runtime::WatchReceiver;
 use openraft::{ChangeMembers, Raft};
 use tokio::sync::watch;
-use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
+use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
-use super::events::Changes;
 use super::reception::authority;
+use crate::consensus::Changes;
 use crate::gossip::view::View;
 use crate::identity::home::Home;
 use crate::members::history::{History, Patience, Sight};
@@ -20,7 +20,7 @@ use crate::raft::membership::{COMMIT_MOST, carry_out, seen};
 use crate::raft::replica::Replica;
 use crate::raft::state_machine::StateMachine;
 use crate::raft::types::{Member, Types};
-use crate::transport::{Credentials, Keys, Lane, Peers, Target, distance};
+use crate::transport::{Credentials, Keys, Peers};
 
 /// The controller's beat.
 const BEAT: Duration = Duration::from_millis(500);
@@ -167,18 +167,6 @@ fn neighbours(view: &View, here: u64) -> Vec<u64> {
 
 fn address((node, peer): (&u64, &crate::gossip::view::Peer)) -> (u64, String) {
     (*node, peer.about.member.address.clone())
-}
-
-/// Measures how far the voters are: a few calls a node, however many nodes there are.
-pub(super) async fn measure(raft: Raft<Types, StateMachine>, peers: Peers) {
-    loop {
-        let members = Arc::clone(&raft.metrics().borrow_watched().membership_config);
-        let voters = members.voter_ids().filter(|node| *node != peers.here()).filter_map(|node| {
-            Some(Target { node, address: members.get_node(&node)?.address.clone(), lane: Lane::Heartbeat })
-        });
-        let voters: Vec<Target> = voters.collect();
-        tokio::join!(distance::measure(&peers, &voters), sleep(BEAT));
-    }
 }
 
 /// A certificate that is old enough is renewed, by this node itself: each has the cluster's authority.

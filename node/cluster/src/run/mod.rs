@@ -7,8 +7,6 @@
 //!                                                          └─ events  what changed in the store, for the rest of the program
 //! ```
 
-mod consensus;
-mod events;
 mod inquiry;
 mod keep;
 mod reception;
@@ -16,9 +14,11 @@ mod recovery;
 mod search;
 mod settings;
 mod start;
-mod twin;
+mod wallets;
 
+use std::io;
 use std::net::{SocketAddr, ToSocketAddrs};
+use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -30,14 +30,15 @@ use tokio::time::sleep;
 use tollgate_ratelimit::ledger::command::NodeId;
 use tollgate_ratelimit::ledger::regions::{Group, Phase};
 
-pub use self::events::{Changes, Events};
 pub use self::inquiry::{Heard, Inquiry, Knows};
 pub use self::settings::{Door, NotReachable, Settings};
-pub use self::start::{Metrics, StartError};
+pub use self::start::StartError;
+pub use self::wallets::Wallets;
+pub use crate::consensus::{Changes, ConsensusError, Events, Metrics};
 
-pub(crate) use self::consensus::Consensus;
 use self::keep::Controller;
 use self::start::Started;
+use crate::consensus::Consensus;
 use crate::gossip::seal::{Key, Keyring};
 use crate::gossip::view::{About, Duty};
 use crate::gossip::{self, Gossip};
@@ -54,7 +55,7 @@ use crate::state::Proposal;
 use crate::state::cluster::{Change, Setting};
 use crate::state::nodes::Arrival;
 use crate::transport::{Peers, Server};
-use crate::wallet::Batcher;
+use crate::wallet::{Batcher, NodeWallet};
 
 /// One try to tell the cluster that this node has started.
 const ARRIVAL: Duration = Duration::from_secs(10);
@@ -69,8 +70,8 @@ pub struct Node {
     gossip: Arc<Gossip>,
     server: Mutex<Option<Server>>,
     tasks: Mutex<Vec<JoinHandle<()>>>,
-    pub(crate) groups: Arc<Groups>,
-    pub(crate) world: Consensus,
+    groups: Arc<Groups>,
+    world: Consensus,
 }
 
 impl Node {
@@ -123,6 +124,11 @@ impl Node {
             groups,
             world,
         })
+    }
+
+    /// Opens a wallet that leases from the cluster's ledger, with its journal in `data`.
+    pub async fn open_wallet(&self, data: &Path) -> io::Result<NodeWallet> {
+        self.world.open_wallet(self.shared_home(), data).await
     }
 
     /// Its id in the cluster.

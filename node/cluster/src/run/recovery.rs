@@ -7,13 +7,13 @@ use std::time::Duration;
 use futures_util::future::join_all;
 
 use super::Node;
+use crate::clock::stamp;
 use crate::raft::membership::seize;
 use crate::raft::types::Member;
 use crate::state::Proposal;
 use crate::state::nodes::Farewell;
 use crate::transport::distance::ping;
 use crate::transport::{Lane, Target};
-use crate::wallet::clock::stamp;
 
 /// A majority that is there has a leader within this time.
 const ELECTION: Duration = Duration::from_secs(6);

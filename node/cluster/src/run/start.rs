@@ -2,25 +2,22 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::io;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
-use openraft::RaftMetrics;
 use tokio::net::TcpListener;
 use tokio::time::{Instant, sleep};
 
-use super::consensus::Consensus;
 use super::inquiry::Inquiry;
 use super::reception::reception;
 use super::settings::{NotReachable, Settings};
-use crate::engine::sled::OpenError;
+use crate::consensus::{Consensus, ConsensusError};
 use crate::identity::folder::{Folder, FolderError};
 use crate::identity::home::{Found, Home};
 use crate::identity::{Admitted, Newcomer};
 use crate::planted;
-use crate::raft::types::{Member, Types};
+use crate::raft::types::Member;
 use crate::state::cluster::{self, FORMAT, Founding, Secrets};
 use crate::state::nodes::FIRST_NODE;
 use crate::state::sealed::Sealed;
@@ -52,10 +49,8 @@ pub(super) struct Started {
 pub enum StartError {
     /// The data folder.
     Folder(FolderError),
-    /// The log in it.
-    Log(OpenError),
-    /// Something else that is kept there, and what.
-    Disk(&'static str, io::Error),
+    /// Its Raft group.
+    Consensus(ConsensusError),
     /// Nobody let it in.
     Join(JoinError),
     /// It is to join, and has no token.
@@ -64,13 +59,6 @@ pub enum StartError {
     NotReachable(NotReachable),
     /// Its gossip.
     Gossip(crate::gossip::StartError),
-    /// Its data folder is a copy: the node still runs somewhere else.
-    Twin {
-        /// Its id.
-        node: u64,
-        /// Where it answers.
-        address: String,
-    },
     /// What can't be, and what was seen.
     Failed(String),
 }
@@ -138,7 +126,8 @@ async fn run(home: Home, member: Member, data: &Path, listener: TcpListener) -> 
     let peers = Peers::new(keys.clone());
 
     let mut handlers = Handlers::default();
-    let world = Consensus::open(data, (name, &member), peers, &mut handlers).await?;
+    let world =
+        Consensus::open(data, (name, &member), peers, &mut handlers).await.map_err(StartError::Consensus)?;
     let Consensus { peers, replica, forward, .. } = &world;
     let (home, group_handlers) = (Arc::new(Mutex::new(home)), handlers.groups().clone());
     let inquiry = Inquiry::new(peers.clone(), replica.clone());
@@ -191,8 +180,7 @@ impl fmt::Display for StartError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Folder(error) => error.fmt(f),
-            Self::Log(error) => error.fmt(f),
-            Self::Disk(what, error) => write!(f, "{what} in the data folder: {error}"),
+            Self::Consensus(error) => error.fmt(f),
             Self::Join(error) => error.fmt(f),
             Self::NoToken => f.write_str(
                 "--join needs the cluster's join token: set TOLLGATE_JOIN_TOKEN or give --join-token-file (the \
@@ -200,17 +188,9 @@ impl fmt::Display for StartError {
             ),
             Self::NotReachable(error) => error.fmt(f),
             Self::Gossip(error) => error.fmt(f),
-            Self::Twin { node, address } => write!(
-                f,
-                "this data folder belongs to node {node}, which runs at {address}: a copy of it can't be a second node. Start \
-                 this one with an empty --data folder and --join, or stop the other one first"
-            ),
             Self::Failed(why) => f.write_str(why),
         }
     }
 }
 
 impl std::error::Error for StartError {}
-
-/// What a node's Raft says of itself.
-pub type Metrics = RaftMetrics<Types>;

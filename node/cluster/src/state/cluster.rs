@@ -2,10 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::nodes::Member;
 use super::refused::{Refused, fits};
 use super::sealed::Sealed;
 use super::{Applied, TooNew};
-use crate::raft::types::Member;
 
 /// The newest format of proposals, state and snapshots that this program knows. A cluster has the one that it was founded
 /// with or raised to, and only programs that know it may take part.

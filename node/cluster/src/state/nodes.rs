@@ -2,13 +2,13 @@
 //! never again, whatever becomes of its node.
 
 use std::collections::BTreeMap;
+use std::fmt;
 
 use serde::{Deserialize, Serialize};
 use tollgate_ratelimit::time::Timestamp;
 
 use super::Applied;
 use super::refused::{Refused, fits};
-use crate::raft::types::Member;
 
 /// The node that founds the cluster. No entry that registers a node has this index: the first ones are Raft's own.
 pub const FIRST_NODE: u64 = 1;
@@ -18,6 +18,25 @@ pub const MOST_NODES: usize = 1_000;
 pub const MOST_FORGOTTEN: usize = 10_000;
 /// No name, address, region or zone is longer: a host name's length, and a port's.
 pub const MOST_TEXT_BYTES: usize = 260;
+
+/// A node as the membership knows it. Its id is handed out by the cluster and never used again.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Member {
+    /// A label for people.
+    pub name: String,
+    /// Where its peers reach it: `host:port`, mutual TLS.
+    pub address: String,
+    /// Where it stands: leases hide the way to the leader, and voters are spread.
+    pub region: String,
+    /// A part of the region that fails alone.
+    pub zone: String,
+}
+
+impl fmt::Display for Member {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} at {}", self.name, self.address)
+    }
+}
 
 /// A node asks to belong to the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

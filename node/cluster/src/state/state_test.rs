@@ -5,12 +5,12 @@ use tollgate_ratelimit::ledger::outcome::{Outcome, Rejected};
 use tollgate_ratelimit::time::Timestamp;
 
 use super::cluster::{Authority, Change, FORMAT, Founding, MOST_SECRET_BYTES, Secrets, Setting};
+use super::nodes::Member;
 use super::nodes::{Arrival, FIRST_NODE, Farewell, Registration};
 use super::resources::{Edit, Expected, MOST_MANIFEST_BYTES, Manifest, ResourceKey};
 use super::sealed::Sealed;
 use super::snapshot::RestoreError;
 use super::*;
-use crate::raft::types::Member;
 
 const CLUSTER: [u8; 16] = *b"the one and only";
 

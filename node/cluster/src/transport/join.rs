@@ -35,7 +35,7 @@ use super::tls::{JOINERS, provider};
 use super::verify::ClusterOfToken;
 use crate::identity::token::JoinToken;
 use crate::identity::{Admission, Admitted, Newcomer, reception};
-use crate::raft::types::Member;
+use crate::state::nodes::Member;
 
 /// One node asked. Longer than it may take to answer.
 const ATTEMPT: Duration = Duration::from_secs(35);

@@ -32,7 +32,7 @@ use crate::identity::Admission;
 use crate::identity::authority::Authority;
 use crate::identity::secret::ClusterSecret;
 use crate::identity::token::{Pass, TokenHash};
-use crate::raft::types::Member;
+use crate::state::nodes::Member;
 
 /// How long the cluster may take to let a newcomer in.
 const DEADLINE: Duration = Duration::from_secs(30);

@@ -8,7 +8,7 @@ use tonic::{Code, Status};
 use super::envelope;
 use crate::identity::ClusterId;
 use crate::identity::token::Barred;
-use crate::raft::types::Member;
+use crate::state::nodes::Member;
 
 /// Why a node did not do what it was asked.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -17,8 +17,8 @@ use tollgate_ratelimit::Command;
 use tollgate_ratelimit::ledger::command::{Batch, Item, SessionId, Target};
 use tollgate_ratelimit::ledger::outcome::{Answer, Nudge, Outcome};
 
-use super::clock::stamp;
-use crate::figures;
+use super::metric_names;
+use crate::clock::stamp;
 use crate::raft::forward::Forward;
 use crate::raft::replica::Replica;
 use crate::raft::state_machine::StateMachine;
@@ -277,7 +277,7 @@ impl Batcher {
         batches.fetch_add(count, Ordering::Relaxed);
         let took = u64::try_from(begun.elapsed().as_micros()).unwrap_or(u64::MAX);
         commit_us.fetch_add(took, Ordering::Relaxed);
-        metrics::histogram!(figures::COMMIT).record(begun.elapsed());
+        metrics::histogram!(metric_names::COMMIT).record(begun.elapsed());
         for (answer, to) in answers.into_iter().zip(to) {
             // A wallet that does not listen asks again.
             let _full_or_gone = to.try_send(Down::Answer { group: 0, answer });

@@ -22,12 +22,11 @@ use tollgate_ratelimit::wallet::{Settings, Wallet};
 
 use super::batcher::Batcher;
 use super::journal::Journal;
+use super::metric_names;
 use super::recover::{leftovers, recover, write};
 use super::{Figures, Shared, clock};
-use crate::figures;
 use crate::identity::home::Home;
 use crate::raft::forward::Forward;
-use crate::run::Consensus;
 use crate::transport::refusal::Leader;
 use crate::transport::wallet::{self, Down, Downs, Up};
 use crate::transport::{Lane, Peers, Target};
@@ -71,11 +70,11 @@ type Reopening = JoinHandle<io::Result<(Opened, Vec<Unfinished>)>>;
 
 /// Where the leader is found.
 #[derive(Clone)]
-struct Directory {
-    forward: Forward,
-    peers: Peers,
-    batcher: Batcher,
-    home: Arc<Mutex<Home>>,
+pub(crate) struct Directory {
+    pub(crate) forward: Forward,
+    pub(crate) peers: Peers,
+    pub(crate) batcher: Batcher,
+    pub(crate) home: Arc<Mutex<Home>>,
 }
 
 /// The way to the leader.
@@ -93,14 +92,7 @@ struct Open {
 
 impl Driver {
     /// Opens a session and its journal.
-    pub(super) async fn start(
-        consensus: &Consensus,
-        home: Arc<Mutex<Home>>,
-        folder: &Path,
-    ) -> io::Result<Self> {
-        let Consensus { forward, peers, batcher, .. } = consensus;
-        let directory =
-            Directory { forward: forward.clone(), peers: peers.clone(), batcher: batcher.clone(), home };
+    pub(super) async fn start(directory: Directory, folder: &Path) -> io::Result<Self> {
         let boot = directory.home().boot();
         let kept = folder.to_owned();
         let left =
@@ -235,7 +227,7 @@ impl Driver {
             }
             Some(Down::Nudge { group: _, nudge }) if nudge.session == self.session => {
                 if nudge.why == NudgeReason::Recalled {
-                    counter!(figures::RECALLED).increment(1);
+                    counter!(metric_names::RECALLED).increment(1);
                 }
                 self.shared.wallet.nudge(&nudge, clock::now());
             }
@@ -273,7 +265,7 @@ impl Driver {
                 }
                 self.flight = None;
                 self.shared.figures.asked_at.store(0, Ordering::Relaxed);
-                histogram!(figures::ROUND_TRIP).record(self.sent_at.elapsed());
+                histogram!(metric_names::ROUND_TRIP).record(self.sent_at.elapsed());
                 count(&answer.items);
             }
             self.shared.wallet.handle(answer, clock::now())
@@ -440,7 +432,7 @@ fn count(answers: &[ItemAnswer]) {
         let ItemAnswer::Lease(state) = answer else { continue };
         let reason = match state.verdict {
             Verdict::Granted => {
-                counter!(figures::GRANTED).increment(1);
+                counter!(metric_names::GRANTED).increment(1);
                 continue;
             }
             Verdict::Wait => "wait",
@@ -450,7 +442,7 @@ fn count(answers: &[ItemAnswer]) {
             Verdict::Unreachable => "cut_off",
             Verdict::NotKept => "not_kept",
         };
-        counter!(figures::DENIED, "reason" => reason).increment(1);
+        counter!(metric_names::DENIED, "reason" => reason).increment(1);
     }
 }
 

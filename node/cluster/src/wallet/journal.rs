@@ -21,7 +21,7 @@ use metrics::histogram;
 use tollgate_ratelimit::journal::{Books, BootId, LastBatch, Opened, Record, Replayed, Writer, replay};
 use tollgate_ratelimit::ledger::command::SessionId;
 
-use crate::figures;
+use super::metric_names;
 
 /// A file that is larger, and twice as large as what it began with, gives way to a checkpoint.
 const LONG_BYTES: u64 = 16 << 20;
@@ -115,7 +115,7 @@ impl Journal {
             self.is_unsure.fetch_or(error.kind() != io::ErrorKind::StorageFull, Ordering::Relaxed);
             self.fail(error);
         })?;
-        histogram!(figures::FLUSH).record(begun.elapsed());
+        histogram!(metric_names::FLUSH).record(begun.elapsed());
         self.flushes.fetch_add(1, Ordering::Relaxed);
         let mut held = self.lock();
         if held.number == number {

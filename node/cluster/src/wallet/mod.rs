@@ -9,10 +9,9 @@
 //! ```
 
 mod batcher;
-mod choice;
-pub mod clock;
 mod drive;
 mod journal;
+pub(crate) mod metric_names;
 mod recover;
 mod reservation;
 
@@ -38,15 +37,13 @@ use tollgate_ratelimit::wallet::{
 };
 
 pub use self::batcher::{Batcher, BatcherStats};
-pub use self::choice::Wallets;
 pub use self::reservation::Reservation;
+pub use crate::clock;
 
+pub(crate) use self::drive::Directory;
 use self::drive::Driver;
 use self::journal::Journal;
 use self::reservation::Unsettled;
-use crate::figures;
-use crate::identity::home::Home;
-use crate::run::{Consensus, Node};
 
 const JOURNAL: &str = "journal";
 /// More budgets than most requests have; past it, memory is allocated.
@@ -120,17 +117,8 @@ pub struct NodeWalletStats {
 
 impl NodeWallet {
     /// Opens a session for this run of the node, and begins to speak to the leader. What earlier runs left is told by and by.
-    pub async fn start(node: &Node, data: &Path) -> io::Result<Self> {
-        Self::open(&node.world, node.shared_home(), data).await
-    }
-
-    /// The same in any ledger.
-    pub(crate) async fn open(
-        consensus: &Consensus,
-        home: Arc<Mutex<Home>>,
-        folder: &Path,
-    ) -> io::Result<Self> {
-        let driver = Driver::start(consensus, home, &folder.join(JOURNAL)).await?;
+    pub(crate) async fn open(directory: Directory, folder: &Path) -> io::Result<Self> {
+        let driver = Driver::start(directory, &folder.join(JOURNAL)).await?;
         let shared = Arc::clone(driver.shared());
         let (stop, stopped) = oneshot::channel();
         let task = tokio::spawn(driver.run(stopped));
@@ -172,7 +160,7 @@ impl NodeWallet {
                         parts.iter().for_each(|part| part.allotment.begin_wait(part.amount));
                         let result =
                             Waiting { shared, ticket: Some(ticket), parts: &parts }.answer(answer).await;
-                        histogram!(figures::WAIT).record(begun.elapsed());
+                        histogram!(metric_names::WAIT).record(begun.elapsed());
                         result
                     }
                     Err(known) => *known,
@@ -233,6 +221,11 @@ impl NodeWallet {
     /// Whether it is the same one.
     pub fn is(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.shared, &other.shared)
+    }
+
+    /// The leases that this wallet holds.
+    pub(crate) fn leases(&self) -> &Wallet {
+        &self.shared.wallet
     }
 
     /// Gives nothing out any more, and refuses those who wait.

@@ -9,8 +9,8 @@ use tollgate_ratelimit::journal::{BootId, Replayed, settle_old};
 use tollgate_ratelimit::ledger::command::Batch;
 use tollgate_ratelimit::ledger::outcome::{Answer, BatchVerdict, Outcome, Unfinished};
 
-use super::clock::stamp;
 use super::journal::Leftovers;
+use crate::clock::stamp;
 use crate::raft::forward::{Forward, Written};
 use crate::state::{Applied, Proposal};
 

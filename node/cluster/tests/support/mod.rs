@@ -58,7 +58,7 @@ impl Member {
             version: "test".to_owned(),
         };
         let node = Node::start(settings).await.unwrap();
-        let wallet = NodeWallet::start(&node, folder.path()).await.unwrap();
+        let wallet = node.open_wallet(folder.path()).await.unwrap();
         Self { node, wallet, folder }
     }
 

@@ -1,23 +1,26 @@
 //! One Raft group as a node has it: log, snapshots, replica, and what answers its calls. Every node has the world's, and its
 //! region's if there is one.
 
+mod events;
+mod twin;
+
 use std::fmt;
+use std::io;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use openraft::Raft;
 use openraft::async_runtime::WatchReceiver;
+use openraft::{Raft, RaftMetrics};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use super::events::Events;
-use super::start::{Metrics, StartError};
-use super::{keep, twin};
+pub use self::events::{Changes, Events};
 use crate::engine::log::Log;
 use crate::engine::sled::{OpenError, Owner, SledEngine};
 use crate::engine::writer::{self, WriterThread};
 use crate::identity::NodeName;
+use crate::identity::home::Home;
 use crate::raft::abstention::Abstention;
 use crate::raft::forward::{self, Forward};
 use crate::raft::log_store::LogStore;
@@ -29,8 +32,8 @@ use crate::raft::types::{Member, Types};
 use crate::raft::{compaction, pace};
 use crate::snapshots::Shelf;
 use crate::snapshots::folder::Disk;
-use crate::transport::{Handlers, Peers, distance};
-use crate::wallet::Batcher;
+use crate::transport::{Handlers, Lane, Peers, Target, distance};
+use crate::wallet::{Batcher, Directory, NodeWallet};
 
 const LOG: &str = "log";
 const SNAPSHOTS: &str = "snapshots";
@@ -38,6 +41,36 @@ const SNAPSHOTS: &str = "snapshots";
 const HAND_OVER: Duration = Duration::from_secs(3);
 /// Between two looks whether another one leads.
 const LOOK: Duration = Duration::from_millis(20);
+/// Time between two measurements of the round trip to the voters.
+const MEASURE_INTERVAL: Duration = Duration::from_millis(500);
+
+/// What a node's Raft says of itself.
+pub type Metrics = RaftMetrics<Types>;
+
+/// Why a Raft group did not start on this node.
+#[derive(Debug, thiserror::Error)]
+pub enum ConsensusError {
+    /// The log could not be opened.
+    #[error("{0}")]
+    Log(OpenError),
+    /// An I/O error, with the part of the data folder that it concerns.
+    #[error("{0} in the data folder: {1}")]
+    Disk(&'static str, io::Error),
+    /// The data folder is a copy: the node still runs somewhere else.
+    #[error(
+        "this data folder belongs to node {node}, which runs at {address}: a copy of it can't be a second node. Start \
+         this one with an empty --data folder and --join, or stop the other one first"
+    )]
+    Twin {
+        /// The node's id.
+        node: u64,
+        /// Where the running node responds.
+        address: String,
+    },
+    /// Any other failure, with its message.
+    #[error("{0}")]
+    Failed(String),
+}
 
 /// See the file's purpose.
 pub(crate) struct Consensus {
@@ -61,9 +94,9 @@ impl Consensus {
         (name, member): (NodeName, &Member),
         peers: Peers,
         handlers: &mut Handlers,
-    ) -> Result<Self, StartError> {
-        let failed = |error: &dyn fmt::Display| StartError::Failed(error.to_string());
-        let engine = open_log(folder, name).map_err(StartError::Log)?;
+    ) -> Result<Self, ConsensusError> {
+        let failed = |error: &dyn fmt::Display| ConsensusError::Failed(error.to_string());
+        let engine = open_log(folder, name).map_err(ConsensusError::Log)?;
         let abstention = engine.lost_up_to().map_or_else(Abstention::default, |index| {
             tracing::error!(
                 index,
@@ -71,21 +104,23 @@ impl Consensus {
             );
             Abstention::until(index)
         });
-        let (log, log_thread) = writer::start(engine).map_err(|error| StartError::Disk("the log", error))?;
+        let (log, log_thread) =
+            writer::start(engine).map_err(|error| ConsensusError::Disk("the log", error))?;
         let kept =
-            Disk::open(folder.join(SNAPSHOTS)).map_err(|error| StartError::Disk("snapshots", error))?;
-        let shelf = Shelf::open(Arc::new(kept)).map_err(|error| StartError::Disk("snapshots", error))?;
+            Disk::open(folder.join(SNAPSHOTS)).map_err(|error| ConsensusError::Disk("snapshots", error))?;
+        let shelf = Shelf::open(Arc::new(kept)).map_err(|error| ConsensusError::Disk("snapshots", error))?;
 
         let events = Events::new();
         let mut machine = open_machine(&shelf, &events)?;
         let replica = machine.replica();
         let mut store =
-            LogStore::open(log.clone()).await.map_err(|error| StartError::Disk("the log", error))?;
+            LogStore::open(log.clone()).await.map_err(|error| ConsensusError::Disk("the log", error))?;
         if peers.group().is_none()
-            && let Some(address) =
-                twin::elsewhere(&peers, member, &mut store, &mut machine).await.map_err(StartError::Failed)?
+            && let Some(address) = twin::elsewhere(&peers, member, &mut store, &mut machine)
+                .await
+                .map_err(ConsensusError::Failed)?
         {
-            return Err(StartError::Twin { node: name.node, address });
+            return Err(ConsensusError::Twin { node: name.node, address });
         }
         let config = Arc::new(config().map_err(|error| failed(&error))?);
         let raft = Raft::new(name.node, config, Network::new(peers.clone()), store, machine)
@@ -111,7 +146,7 @@ impl Consensus {
         tasks.spawn(pace::keep(raft.clone(), name.node, abstention.clone(), move || {
             measured.distances().farthest()
         }));
-        tasks.spawn(keep::measure(raft.clone(), peers.clone()));
+        tasks.spawn(measure(raft.clone(), peers.clone()));
         tasks.spawn(compaction::keep(raft.clone(), log.clone(), shelf));
         Ok(Self {
             peers,
@@ -125,6 +160,12 @@ impl Consensus {
             _tasks: tasks,
             _log_thread: log_thread,
         })
+    }
+
+    /// Opens a wallet that leases from this group's ledger, with its journal in `folder`.
+    pub(crate) async fn open_wallet(&self, home: Arc<Mutex<Home>>, folder: &Path) -> io::Result<NodeWallet> {
+        let (forward, peers, batcher) = (self.forward.clone(), self.peers.clone(), self.batcher.clone());
+        NodeWallet::open(Directory { forward, peers, batcher, home }, folder).await
     }
 
     pub(crate) fn metrics(&self) -> Metrics {
@@ -173,6 +214,18 @@ impl Consensus {
     }
 }
 
+/// Measures how far the voters are: a few calls a node, however many nodes there are.
+async fn measure(raft: Raft<Types, StateMachine>, peers: Peers) {
+    loop {
+        let members = Arc::clone(&raft.metrics().borrow_watched().membership_config);
+        let voters = members.voter_ids().filter(|node| *node != peers.here()).filter_map(|node| {
+            Some(Target { node, address: members.get_node(&node)?.address.clone(), lane: Lane::Heartbeat })
+        });
+        let voters: Vec<Target> = voters.collect();
+        tokio::join!(distance::measure(&peers, &voters), sleep(MEASURE_INTERVAL));
+    }
+}
+
 /// The log is made first: without snapshots beside it, no log means that the node never ran.
 fn open_log(data: &Path, name: NodeName) -> Result<SledEngine, OpenError> {
     let owner = Owner { cluster: u128::from_be_bytes(name.cluster.bytes()), node: name.node };
@@ -183,7 +236,7 @@ fn open_log(data: &Path, name: NodeName) -> Result<SledEngine, OpenError> {
     }
 }
 
-fn open_machine(shelf: &Shelf, events: &Events) -> Result<StateMachine, StartError> {
+fn open_machine(shelf: &Shelf, events: &Events) -> Result<StateMachine, ConsensusError> {
     let told = events.clone();
     let setup = MachineSetup {
         seed: rand::random(),
@@ -191,7 +244,7 @@ fn open_machine(shelf: &Shelf, events: &Events) -> Result<StateMachine, StartErr
         offload: Offload::Threads,
     };
     let (machine, damaged) =
-        StateMachine::open(shelf.clone(), setup).map_err(|error| StartError::Disk("snapshots", error))?;
+        StateMachine::open(shelf.clone(), setup).map_err(|error| ConsensusError::Disk("snapshots", error))?;
     for one in damaged {
         tracing::error!("a snapshot was damaged and set aside ({:?}); an older one is used", one);
     }

@@ -12,9 +12,10 @@ use tokio::time::{Instant, sleep};
 use tollgate_ratelimit::time::NodeTime;
 use tollgate_ratelimit::wallet::Heartbeats;
 
-use super::{NodeWallet, NodeWalletStats, clock};
+use super::Node;
+use crate::clock;
 use crate::regional::Groups;
-use crate::run::Node;
+use crate::wallet::{NodeWallet, NodeWalletStats};
 
 const LOOK: Duration = Duration::from_millis(50);
 /// When a group is silent for so long the world's wallet gets ready, and then takes over. An election is shorter.
@@ -33,7 +34,7 @@ pub struct Wallets {
 impl Wallets {
     /// Returns once the world's ledger has opened a session.
     pub async fn start(node: &Node, data: &Path) -> io::Result<Arc<Self>> {
-        let (world, groups) = (NodeWallet::start(node, data).await?, Arc::clone(&node.groups));
+        let (world, groups) = (node.open_wallet(data).await?, Arc::clone(&node.groups));
         let wallets =
             Arc::new(Self { current: Mutex::new(world.clone()), world, groups, changes: AtomicU64::new(0) });
         tokio::spawn(keep(Arc::downgrade(&wallets)));
@@ -98,7 +99,7 @@ impl Wallets {
         let parts = self.groups.parts();
         let regional = parts.iter().filter(|part| part.is_wanted()).find_map(|part| part.wallet.get());
         let rests = regional.is_some_and(|wallet| answers(wallet, SILENCE.0));
-        self.world.shared.wallet.beat(if rests { Heartbeats::WithLeases } else { Heartbeats::Always });
+        self.world.leases().beat(if rests { Heartbeats::WithLeases } else { Heartbeats::Always });
         let best = regional.into_iter().chain([&self.world]).find(|wallet| answers(wallet, SILENCE.1));
         if let Some(best) = best.filter(|best| !best.is(&self.current())) {
             tracing::info!(
@@ -119,13 +120,13 @@ async fn keep(wallets: Weak<Wallets>) {
         let unwanted: Vec<_> =
             parts.filter_map(|part| part.wallet.get().filter(|_| !part.is_wanted()).cloned()).collect();
         if unwanted.is_empty()
-            || unwanted.iter().any(|one| one.is(&wallets.current()) || one.shared.wallet.is_in_use())
+            || unwanted.iter().any(|one| one.is(&wallets.current()) || one.leases().is_in_use())
         {
             used_at = Instant::now();
         } else if used_at.elapsed() >= UNUSED {
             for wallet in unwanted {
                 wallet.dismiss();
-                if wallet.shared.wallet.drained() {
+                if wallet.leases().drained() {
                     wallet.drain(Duration::ZERO).await; // Closes its session.
                 }
             }
@@ -137,7 +138,7 @@ async fn keep(wallets: Weak<Wallets>) {
 }
 
 fn answers(wallet: &NodeWallet, within: Duration) -> bool {
-    wallet.shared.wallet.is_valid(clock::now()) && wallet.unanswered() < within
+    wallet.leases().is_valid(clock::now()) && wallet.unanswered() < within
 }
 
 impl NodeWalletStats {
