@@ -7,7 +7,6 @@ use http::HeaderMap;
 use serde_json::json;
 use tollgate_cluster::run::Node;
 use tollgate_cluster::state::State;
-use tollgate_cluster::state::cluster::FORMAT;
 use tollgate_ledger::archiver::{Archiver, Setup};
 use tollgate_ledger::cluster::{Cluster, Question};
 use tollgate_ledger::export::Export;
@@ -41,7 +40,7 @@ impl AsRef<Node> for Member {
 
 impl History {
     pub(crate) fn start(settings: &Run, member: &Arc<Member>, config: Config) -> Result<Self, String> {
-        let Keeping { ledger_export, budget_webhook, keep_format } = &settings.keeping;
+        let Keeping { ledger_export, budget_webhook, keep_format: _ } = &settings.keeping;
         let export = ledger_export.as_deref().filter(|place| !place.is_empty()).map(Export::to);
         let export = export.transpose().map_err(|why| format!("--ledger-export: {why}"))?;
         let webhook = budget_webhook
@@ -54,7 +53,6 @@ impl History {
         let archiver = Archiver::start(Setup {
             cluster: cluster.clone(),
             folder: Folder::within(&data),
-            format: if *keep_format { 0 } else { FORMAT },
             is_lazy: settings.learner && export.is_none(),
             consumers: Box::new(move || {
                 let config = config.latest();
@@ -81,7 +79,6 @@ impl History {
         let setup = &self.archiver.setup;
         let answer = match Question::read(question)? {
             Question::Piece(digest, offset) => return Some(self.archiver.piece(digest, offset)),
-            Question::Format => json!(setup.format),
             Question::Has(digest) => json!(setup.folder.find(digest).is_some()),
             Question::Holds => json!(self.archiver.holds()),
             Question::Incidents(search) => json!(self.incidents.search(&search)),

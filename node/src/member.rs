@@ -70,6 +70,7 @@ impl Member {
             voters: run.voters(),
             stays_learner: run.learner,
             wants_no_group: run.no_region_quota,
+            keep_format: run.keeping.keep_format,
             name: run.node(),
             region: run.region.clone(),
             zone: run.zone.clone(),

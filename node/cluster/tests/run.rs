@@ -1,10 +1,12 @@
 //! Nodes as the program starts them: on disks, found by gossip, kept by the controller.
 
 use std::path::Path;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use tollgate_cluster::identity::token::JoinToken;
 use tollgate_cluster::run::{Door, Node, Settings, StartError};
+use tollgate_cluster::state::cluster::FORMAT;
 use tollgate_cluster::state::{Applied, Proposal};
 use tollgate_ratelimit::Command;
 use tollgate_ratelimit::time::Timestamp;
@@ -20,6 +22,7 @@ fn settings(data: &Path, name: &str, door: Option<&Node>) -> Settings {
         voters: None,
         stays_learner: false,
         wants_no_group: false,
+        keep_format: false,
         name: name.to_owned(),
         region: String::new(),
         zone: String::new(),
@@ -162,4 +165,31 @@ async fn what_a_leader_proposes_is_done_in_its_term_or_never() {
     for node in [first, second, third] {
         stop(node).await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_reports_its_data_format_once_it_is_ready() {
+    let folders = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let first = Node::start(settings(folders[0].path(), "first", None)).await.unwrap();
+    let token = first.home().token().unwrap();
+    let keeping =
+        Settings { token, keep_format: true, ..settings(folders[1].path(), "second", Some(&first)) };
+    let second = Node::start(keeping).await.unwrap();
+    until("the second node knows the first", || {
+        second.replica().look(|state| state.nodes().node(first.id()).map(drop))
+    })
+    .await;
+    // The query is spelled out because released versions send it.
+    let ask_peer = async |node: &Node| {
+        node.inquiry().clone().ask(r#"ledger:"Format""#.into(), SOON).await.remove(0).answer
+    };
+
+    assert!(ask_peer(&second).await.is_err(), "a node that is still starting accepts no upgrade");
+    for node in [&first, &second] {
+        node.inquiry().answer_with(Arc::new(|_| Vec::new()));
+    }
+    assert_eq!(ask_peer(&second).await.unwrap(), FORMAT.to_string());
+    assert_eq!(ask_peer(&first).await.unwrap(), "0", "--keep-format");
+    stop(second).await;
+    stop(first).await;
 }

@@ -10,7 +10,6 @@ use std::time::{Duration, Instant};
 
 use tollgate_cluster::run::{Door, Node, Settings};
 use tollgate_cluster::state::archive::Step;
-use tollgate_cluster::state::cluster::FORMAT;
 use tollgate_cluster::state::history::Record;
 use tollgate_cluster::state::{Applied, Proposal};
 use tollgate_cluster::wallet::clock::stamp;
@@ -61,13 +60,7 @@ fn main() -> Done {
     }
     println!("{number} volumes written after {:.0?}", begun.elapsed());
     let consumers = Box::new(|| Some(Consumers::default()));
-    let archiver = Archiver::start(Setup {
-        cluster: cluster.clone(),
-        folder,
-        format: FORMAT,
-        is_lazy: false,
-        consumers,
-    })?;
+    let archiver = Archiver::start(Setup { cluster: cluster.clone(), folder, is_lazy: false, consumers })?;
     book(&cluster, today - 1, users)?;
     archiver.close()?;
     println!("the last day booked and closed after {:.0?}", begun.elapsed());
@@ -120,6 +113,7 @@ fn settings(data: &Path) -> Done<Settings> {
         voters: None,
         stays_learner: false,
         wants_no_group: false,
+        keep_format: false,
         name: "fill".to_owned(),
         region: String::new(),
         zone: String::new(),

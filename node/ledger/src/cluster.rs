@@ -31,8 +31,6 @@ pub struct Cluster {
 /// What one node asks another. An older program answers with an error, or with something else.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Question {
-    /// The newest format that it agrees to.
-    Format,
     /// Whether it has this file on disk.
     Has(Digest),
     /// How many volumes it has, from the first on without a gap.

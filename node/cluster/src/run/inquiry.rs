@@ -15,6 +15,9 @@ use crate::transport::{CallError, Handlers, Lane, Method, Peers, Refusal, Target
 const MOST_ANSWER_BYTES: usize = 1 << 20;
 /// So many nodes are asked at once.
 const AT_ONCE: usize = 32;
+/// Asks for the newest data format that a node accepts; the response is a decimal number. Released versions send and expect
+/// exactly these bytes.
+pub(super) const FORMAT_QUERY: &[u8] = br#"ledger:"Format""#;
 
 /// What a node says to a question.
 pub type Knows = Arc<dyn Fn(&[u8]) -> Vec<u8> + Send + Sync>;
@@ -44,12 +47,15 @@ impl Inquiry {
         Self { peers, replica, knows: Arc::default() }
     }
 
-    /// Takes the questions of others.
-    pub fn serve(&self, handlers: &mut Handlers) {
+    /// Takes the questions of others. `format` is the newest data format that this node accepts.
+    pub fn serve(&self, handlers: &mut Handlers, format: u32) {
         let knows = Arc::clone(&self.knows);
         handlers.once(Method::Inquire, move |_caller, question| {
             let knows = Arc::clone(&knows);
             async move {
+                if question == FORMAT_QUERY && knows.get().is_some() {
+                    return Ok(Bytes::from(format.to_string()));
+                }
                 // An answer may be read from the disk.
                 let answer = tokio::task::spawn_blocking(move || knows.get().map(|knows| knows(&question)));
                 match answer.await.map_err(Refusal::failed)? {
@@ -64,6 +70,11 @@ impl Inquiry {
     /// Says what this node knows, from now on. Only the first time counts.
     pub fn answer_with(&self, knows: Knows) {
         let _it_is_said_once = self.knows.set(knows);
+    }
+
+    /// Whether the program has finished starting, which it signals with [`Self::answer_with`].
+    pub(super) fn is_ready(&self) -> bool {
+        self.knows.get().is_some()
     }
 
     /// Asks one node for something large, on the connection where nothing urgent waits behind it.

@@ -7,6 +7,7 @@
 //!                                                          └─ events  what changed in the store, for the rest of the program
 //! ```
 
+mod format_upgrade;
 mod inquiry;
 mod keep;
 mod reception;
@@ -36,6 +37,7 @@ pub use self::start::StartError;
 pub use self::wallets::Wallets;
 pub use crate::consensus::{Changes, ConsensusError, Events, Metrics};
 
+use self::format_upgrade::FormatUpgrade;
 use self::keep::Controller;
 use self::start::Started;
 use crate::consensus::Consensus;
@@ -94,7 +96,16 @@ impl Node {
             to_world: forward.clone(),
         });
         let controller = Controller { raft: raft.clone(), replica: replica.clone(), view: gossip.peers() };
+        let upgrade = FormatUpgrade {
+            format: settings.max_format(),
+            raft: raft.clone(),
+            node: peers.here(),
+            replica: replica.clone(),
+            forward: forward.clone(),
+            inquiry: inquiry.clone(),
+        };
         let mut tasks = vec![
+            tokio::spawn(upgrade.run()),
             tokio::spawn(controller.run()),
             tokio::spawn(Groups::keep(Arc::downgrade(&groups))),
             tokio::spawn(regional::founding::keep(raft.clone(), Arc::clone(&groups.setup))),

@@ -6,6 +6,7 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 use std::path::PathBuf;
 
 use crate::identity::token::JoinToken;
+use crate::state::cluster::FORMAT;
 
 /// A free TCP port whose UDP port is taken: another one is tried.
 const MOST_TRIES: usize = 32;
@@ -28,6 +29,8 @@ pub struct Settings {
     pub stays_learner: bool,
     /// Whether its region is to have no group.
     pub wants_no_group: bool,
+    /// Whether this node prevents upgrades of the data format, so that a rollback stays possible.
+    pub keep_format: bool,
     /// A label for people.
     pub name: String,
     /// Where it stands.
@@ -38,6 +41,13 @@ pub struct Settings {
     pub admin: String,
     /// The program's version.
     pub version: String,
+}
+
+impl Settings {
+    /// The newest data format that this node agrees to upgrade to; 0 if it agrees to none.
+    pub(super) const fn max_format(&self) -> u32 {
+        if self.keep_format { 0 } else { FORMAT }
+    }
 }
 
 /// A bound port: TCP for calls, and UDP of the same number, which gossip binds.

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
@@ -72,11 +71,10 @@ pub(super) async fn start(settings: &mut Settings, listener: TcpListener) -> Res
         zone: settings.zone.clone(),
     };
     let folder = Folder::open(&settings.data).map_err(StartError::Folder)?;
-    let data = settings.data.as_path();
     match Home::open(folder).map_err(StartError::Folder)? {
         Found::Known(home) => {
             let founder = home.sealed_authority().is_some();
-            let started = run(*home, member, data, listener).await?;
+            let started = run(*home, member, settings, listener).await?;
             // Perhaps it ended before the first entry was written.
             if founder && started.world.replica.look(|state| state.cluster().is_none()) {
                 found(&started, settings.voters).await?;
@@ -85,14 +83,14 @@ pub(super) async fn start(settings: &mut Settings, listener: TcpListener) -> Res
         }
         Found::Nobody(folder) if settings.join.is_empty() => {
             let home = Home::found(folder, FIRST_NODE, SystemTime::now()).map_err(StartError::Folder)?;
-            let started = run(home, member, data, listener).await?;
+            let started = run(home, member, settings, listener).await?;
             found(&started, settings.voters).await?;
             Ok(started)
         }
         Found::Nobody(folder) => {
             let admitted = ask_in(settings, &folder, &member).await?;
             let home = Home::joined(folder, admitted, SystemTime::now()).map_err(StartError::Folder)?;
-            run(home, member, data, listener).await
+            run(home, member, settings, listener).await
         }
     }
 }
@@ -119,19 +117,25 @@ async fn ask_in(settings: &Settings, folder: &Folder, member: &Member) -> Result
     }
 }
 
-async fn run(home: Home, member: Member, data: &Path, listener: TcpListener) -> Result<Started, StartError> {
+async fn run(
+    home: Home,
+    member: Member,
+    settings: &Settings,
+    listener: TcpListener,
+) -> Result<Started, StartError> {
     let name = home.name();
     let failed = |error: &dyn fmt::Display| StartError::Failed(error.to_string());
     let keys = Keys::new(&Credentials::of(&home)).map_err(|error| failed(&error))?;
     let peers = Peers::new(keys.clone());
 
     let mut handlers = Handlers::default();
-    let world =
-        Consensus::open(data, (name, &member), peers, &mut handlers).await.map_err(StartError::Consensus)?;
+    let world = Consensus::open(&settings.data, (name, &member), peers, &mut handlers)
+        .await
+        .map_err(StartError::Consensus)?;
     let Consensus { peers, replica, forward, .. } = &world;
     let (home, group_handlers) = (Arc::new(Mutex::new(home)), handlers.groups().clone());
     let inquiry = Inquiry::new(peers.clone(), replica.clone());
-    inquiry.serve(&mut handlers);
+    inquiry.serve(&mut handlers, settings.max_format());
     detour::serve(&mut handlers, peers);
     let known = replica.clone();
     // Not "known": a newcomer knows nobody before the leader has spoken to it.

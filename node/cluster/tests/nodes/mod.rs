@@ -128,7 +128,7 @@ async fn start(home: Home, data: tempfile::TempDir, listener: TcpListener) -> No
     let consensus = Served { raft: raft.clone(), shelf, peers: peers.clone(), region, abstention };
     network::serve(&mut handlers, &consensus);
     forward::serve(&mut handlers, &raft);
-    inquiry.serve(&mut handlers);
+    inquiry.serve(&mut handlers, FORMAT);
     let reception = Some(reception(replica.clone(), forward.clone(), Arc::clone(&home)));
     let known = replica.clone();
     // Not "known": a newcomer knows nobody before the leader has spoken to it.

@@ -51,6 +51,7 @@ impl Member {
             voters: None,
             stays_learner: false,
             wants_no_group: false,
+            keep_format: false,
             name: "a node".to_owned(),
             region: String::new(),
             zone: String::new(),

@@ -1,13 +1,11 @@
-//! The leader's part: it raises the format once all nodes agree, and takes rows through the steps of
+//! The leader's part: it takes rows through the steps of
 //! [`tollgate_cluster::state::archive`]. A new leader goes on from what the state says.
 
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
 
+use tollgate_cluster::state::State;
 use tollgate_cluster::state::archive::{Archive, Step, Volume};
-use tollgate_cluster::state::cluster::{Change, Setting};
 use tollgate_cluster::state::history::Record;
-use tollgate_cluster::state::{Proposal, State};
 use tollgate_ratelimit::ledger::rows::Rows;
 use tollgate_ratelimit::time::Timestamp;
 
@@ -20,24 +18,17 @@ use crate::volume;
 pub const VOLUME_ROWS: usize = 250_000;
 /// A day is closed so long after its end, when most requests that began in it are booked.
 const GRACE_MS: u64 = 5 * 60 * 1_000;
-/// Between two rounds of asking all nodes for their formats.
-const ASK_AGAIN: Duration = Duration::from_secs(3);
 
 #[derive(Default)]
 pub(super) struct Closer {
     /// The day on which the table was found to have no older rows.
     clean_on: u32,
-    asked_at: Option<Instant>,
 }
 
 impl Closer {
     pub(super) fn round(&mut self, setup: &Setup) -> Result<(), String> {
         let Setup { cluster, folder, consumers, .. } = setup;
-        if !cluster.node().leads() {
-            return Ok(());
-        }
-        self.raise_format(setup)?;
-        if !cluster.look(State::keeps_history) {
+        if !cluster.node().leads() || !cluster.look(State::keeps_history) {
             return Ok(());
         }
         let Archive { volumes, closing } = setup.archive();
@@ -70,42 +61,16 @@ impl Closer {
         }
         is_due
     }
-
-    /// Every registered node has to say so itself: one that is away may come back with an older program.
-    fn raise_format(&mut self, Setup { cluster, format, .. }: &Setup) -> Result<(), String> {
-        let older = cluster
-            .look(|state| state.cluster().filter(|known| known.format < *format).map(|known| known.revision));
-        let Some(expects) = older.filter(|_| self.asked_at.is_none_or(|at| at.elapsed() >= ASK_AGAIN)) else {
-            return Ok(());
-        };
-        self.asked_at = Some(Instant::now());
-        let agreed = agreeing(cluster, &Question::Format, |known: &u32| known >= format)?;
-        cluster.catch_up()?;
-        if cluster.look(|state| state.nodes().all().all(|(node, _)| agreed.contains(&node))) {
-            cluster
-                .write(Proposal::Change(Box::new(Change { expects, setting: Setting::Format(*format) })))?;
-            tracing::info!("all nodes know data format {format}: the cluster uses it from now on");
-        }
-        Ok(())
-    }
 }
 
 /// Of the old voters and of the new ones, while they change.
 fn is_on_a_majority(cluster: &Cluster, volume: &Volume) -> Result<bool, String> {
-    let have = agreeing(cluster, &Question::Has(volume.digest), |has: &bool| *has)?;
+    let others =
+        cluster.ask::<bool>(&Question::Has(volume.digest))?.into_iter().filter(|one| one.answer == Ok(true));
+    let have: BTreeSet<u64> = others.map(|one| one.node).chain([cluster.node().id()]).collect();
     let metrics = cluster.node().metrics();
     let mut sets = metrics.membership_config.membership().get_joint_config().iter();
     Ok(sets.all(|voters| 2 * voters.intersection(&have).count() > voters.len()))
-}
-
-/// This node, and those that answer so.
-fn agreeing<T: serde::de::DeserializeOwned>(
-    cluster: &Cluster,
-    question: &Question,
-    is_yes: impl Fn(&T) -> bool,
-) -> Result<BTreeSet<u64>, String> {
-    let others = cluster.ask::<T>(question)?.into_iter().filter(|one| one.answer.as_ref().is_ok_and(&is_yes));
-    Ok(others.map(|one| one.node).chain([cluster.node().id()]).collect())
 }
 
 #[cfg(test)]

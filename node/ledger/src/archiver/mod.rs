@@ -1,4 +1,4 @@
-//! Keeps this node's folder as the state says. The leader also raises the cluster's format and closes volumes.
+//! Keeps this node's folder as the state says. The leader also closes volumes.
 
 mod close;
 mod fetch;
@@ -29,8 +29,6 @@ pub struct Setup {
     pub cluster: Cluster,
     /// Its files.
     pub folder: Folder,
-    /// The newest format that this node agrees to.
-    pub format: u32,
     /// Whether it fetches volumes only once somebody needs them here.
     pub is_lazy: bool,
     /// The consumers of today. None while there is no configuration.

@@ -1,0 +1,88 @@
+//! Upgrades the cluster's data format. The leader does this once every registered node has confirmed that it accepts the new
+//! format: a node that is unreachable may come back with an older version.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use bytes::Bytes;
+use openraft::Raft;
+use openraft::async_runtime::WatchReceiver;
+use tokio::time::{Instant, sleep};
+
+use super::inquiry::{FORMAT_QUERY, Inquiry};
+use crate::raft::forward::Forward;
+use crate::raft::replica::Replica;
+use crate::raft::state_machine::StateMachine;
+use crate::raft::types::Types;
+use crate::state::cluster::{Change, Setting};
+use crate::state::{Applied, Proposal};
+
+/// Time between two checks whether an upgrade is due.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// Minimum time between the starts of two attempts.
+const RETRY_INTERVAL: Duration = Duration::from_secs(3);
+/// Timeout of each call to another node.
+const TIMEOUT: Duration = Duration::from_secs(5);
+/// Minimum time between two warnings about failed attempts.
+const WARN_INTERVAL: Duration = Duration::from_mins(1);
+
+/// The task that upgrades the data format.
+pub(super) struct FormatUpgrade {
+    /// This node's id.
+    pub(super) node: u64,
+    /// The newest format that this node accepts.
+    pub(super) format: u32,
+    pub(super) raft: Raft<Types, StateMachine>,
+    pub(super) replica: Replica,
+    pub(super) forward: Forward,
+    pub(super) inquiry: Inquiry,
+}
+
+impl FormatUpgrade {
+    /// Runs for as long as the node does, and acts only while it is the leader.
+    pub(super) async fn run(self) {
+        let mut warned_at = None::<Instant>;
+        loop {
+            sleep(POLL_INTERVAL).await;
+            let is_leader = self.raft.metrics().borrow_watched().current_leader == Some(self.node);
+            // A node that fails during startup must not have upgraded the format: that would prevent a rollback.
+            if !is_leader || !self.inquiry.is_ready() {
+                continue;
+            }
+            let outdated_revision = self.replica.look(|state| {
+                state.cluster().filter(|cluster| cluster.format < self.format).map(|cluster| cluster.revision)
+            });
+            let Some(revision) = outdated_revision else { continue };
+            let (result, ()) =
+                tokio::join!(self.attempt(revision), sleep(RETRY_INTERVAL.saturating_sub(POLL_INTERVAL)));
+            if let Err(error) = result
+                && warned_at.is_none_or(|at| at.elapsed() > WARN_INTERVAL)
+            {
+                warned_at = Some(Instant::now());
+                tracing::warn!("data format upgrade: {error}");
+            }
+        }
+    }
+
+    /// Upgrades the format if all nodes accept it and the cluster's settings are still at revision `expects`.
+    async fn attempt(&self, expects: u64) -> Result<(), String> {
+        let format = self.format;
+        let responses = self.inquiry.clone().ask(Bytes::from_static(FORMAT_QUERY), TIMEOUT).await;
+        let peers = responses.into_iter().filter_map(|response| {
+            let accepted: u32 = str::from_utf8(&response.answer.ok()?).ok()?.parse().ok()?;
+            (accepted >= format).then_some(response.node)
+        });
+        let accepting: BTreeSet<u64> = peers.chain([self.node]).collect();
+        self.forward.catch_up(TIMEOUT).await.map_err(|error| error.to_string())?;
+        if !self.replica.look(|state| state.nodes().all().all(|(node, _)| accepting.contains(&node))) {
+            return Ok(());
+        }
+        let change = Proposal::Change(Box::new(Change { expects, setting: Setting::Format(format) }));
+        let written = self.forward.write(change, TIMEOUT).await.map_err(|error| error.to_string())?;
+        if let Applied::Refused(why) = written.applied {
+            return Err(why.to_string());
+        }
+        tracing::info!("all nodes know data format {format}: the cluster uses it from now on");
+        Ok(())
+    }
+}
