@@ -33,7 +33,6 @@ pub(crate) mod socket;
 pub mod view;
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -79,13 +78,16 @@ impl Config {
 }
 
 /// Why gossip did not start.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// The address could not be bound.
+    #[error("gossip cannot bind {0}/UDP: {1}")]
     Bind(SocketAddr, io::Error),
     /// Bound to all addresses, it must be said which of them peers reach.
+    #[error("gossip listens on {0}: an address that peers can reach must be given beside it")]
     NoAddress(SocketAddr),
     /// What the node says of itself is too long.
+    #[error("{0}")]
     TooMuch(TooMuch),
 }
 
@@ -235,20 +237,3 @@ impl Drop for Gossip {
         self.task.abort();
     }
 }
-
-impl fmt::Display for StartError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Bind(address, error) => write!(f, "gossip cannot bind {address}/UDP: {error}"),
-            Self::NoAddress(address) => {
-                write!(
-                    f,
-                    "gossip listens on {address}: an address that peers can reach must be given beside it"
-                )
-            }
-            Self::TooMuch(too_much) => too_much.fmt(f),
-        }
-    }
-}
-
-impl std::error::Error for StartError {}

@@ -47,7 +47,8 @@ pub struct Keyring {
 }
 
 /// A secret that no key can be made of.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the cluster's secret has {len} bytes; at least {SECRET_LEAST} are needed")]
 pub struct ShortSecret {
     /// Its length in bytes.
     pub len: usize,
@@ -107,14 +108,6 @@ impl Keyring {
         [Some(&self.send), self.also.as_ref()].into_iter().flatten().find(|key| key.id == id)
     }
 }
-
-impl fmt::Display for ShortSecret {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "the cluster's secret has {} bytes; at least {SECRET_LEAST} are needed", self.len)
-    }
-}
-
-impl std::error::Error for ShortSecret {}
 
 impl Sealer {
     /// For a node that has just started: `session` was never used before.

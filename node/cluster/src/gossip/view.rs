@@ -1,7 +1,6 @@
 //! What nodes say of themselves, as chitchat's keys and as values. A hint each: mutual TLS confirms who is who.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::net::SocketAddr;
 
 use chitchat::{ChitchatId, NodeState};
@@ -92,23 +91,12 @@ pub struct Peer {
 }
 
 /// More than fits gossip.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("name, addresses, region, zone and version take {len} bytes of gossip; at most {ABOUT_MOST} fit")]
 pub struct TooMuch {
     /// Bytes of name, addresses, region, zone and version with their keys.
     pub len: usize,
 }
-
-impl fmt::Display for TooMuch {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let len = self.len;
-        write!(
-            f,
-            "name, addresses, region, zone and version take {len} bytes of gossip; at most {ABOUT_MOST} fit"
-        )
-    }
-}
-
-impl std::error::Error for TooMuch {}
 
 impl About {
     /// Refuses what would crowd every datagram of the cluster.

@@ -165,34 +165,21 @@ impl fmt::Debug for Authority {
 }
 
 /// Why the authority can't be used, or signs nothing.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AuthorityError {
     /// Its key can't be opened or read.
+    #[error("the key of the cluster's authority: {0}")]
     Key(String),
     /// Its certificate can't be read.
+    #[error("the certificate of the cluster's authority: {0}")]
     Certificate(String),
     /// Certificate and key do not belong together.
+    #[error("certificate and key of the cluster's authority do not belong together")]
     OfAnotherKey,
     /// What should be certified is no public key on P-256.
+    #[error("expected a public key on P-256 (65 bytes, not compressed), {bytes} bytes came")]
     PublicKey {
         /// How long it is.
         bytes: usize,
     },
 }
-
-impl fmt::Display for AuthorityError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Key(why) => write!(f, "the key of the cluster's authority: {why}"),
-            Self::Certificate(why) => write!(f, "the certificate of the cluster's authority: {why}"),
-            Self::OfAnotherKey => {
-                f.write_str("certificate and key of the cluster's authority do not belong together")
-            }
-            Self::PublicKey { bytes } => {
-                write!(f, "expected a public key on P-256 (65 bytes, not compressed), {bytes} bytes came")
-            }
-        }
-    }
-}
-
-impl std::error::Error for AuthorityError {}

@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use super::hex;
+use super::decode_hex;
 
 /// 128 bits, of which 126 are random: written down, the first digit is a letter, so that the id can end a host name.
 /// (A name that ends in a number is an address, says the URL standard, and rustls.)
@@ -35,7 +35,7 @@ impl ClusterId {
 
 impl fmt::Display for ClusterId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&hex::encode(&self.0))
+        f.write_str(&hex::encode(self.0))
     }
 }
 
@@ -49,7 +49,7 @@ impl FromStr for ClusterId {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        hex::decode(text).and_then(Self::from_bytes).ok_or_else(|| {
+        decode_hex(text).and_then(Self::from_bytes).ok_or_else(|| {
             format!("expected a cluster id (32 hexadecimal digits, the first c to f), `{text}` came")
         })
     }

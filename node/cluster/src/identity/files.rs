@@ -78,7 +78,8 @@ fn content(path: &Path) -> Result<Vec<u8>, FileError> {
 }
 
 /// A file that can't be used.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{path}: {why}")]
 pub struct FileError {
     /// Which one.
     pub path: PathBuf,
@@ -91,11 +92,3 @@ impl FileError {
         Self { path: path.to_owned(), why }
     }
 }
-
-impl fmt::Display for FileError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.path.display(), self.why)
-    }
-}
-
-impl std::error::Error for FileError {}

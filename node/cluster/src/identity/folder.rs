@@ -1,6 +1,5 @@
 //! The data folder: one process at a time, files replaced whole, readable by their owner only.
 
-use std::fmt;
 use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
 use std::io::{self, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
@@ -94,9 +93,13 @@ impl Folder {
 }
 
 /// Why a data folder can't be used. Nothing in it was changed.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum FolderError {
     /// Another process uses it.
+    #[error(
+        "{path}: the data folder is in use by {}",
+        .pid.map_or("another process".to_owned(), |pid| format!("process {pid}"))
+    )]
     Used {
         /// Which folder.
         path: PathBuf,
@@ -104,6 +107,7 @@ pub enum FolderError {
         pid: Option<u32>,
     },
     /// The operating system refused.
+    #[error("can't {what} {path}: {source}")]
     Io {
         /// What was tried.
         what: &'static str,
@@ -113,6 +117,7 @@ pub enum FolderError {
         source: io::Error,
     },
     /// A file is not what was written.
+    #[error("{path} is damaged: {why}. Restore it from a copy, or start with an empty folder, as a new node")]
     Damaged {
         /// Which one.
         path: PathBuf,
@@ -120,6 +125,9 @@ pub enum FolderError {
         why: String,
     },
     /// A file was written by a newer program.
+    #[error(
+        "{path} has format {got}, this program knows formats up to {known}: use the newer program that wrote it"
+    )]
     Newer {
         /// Which one.
         path: PathBuf,
@@ -133,39 +141,6 @@ pub enum FolderError {
 impl FolderError {
     fn io(what: &'static str, path: &Path, source: io::Error) -> Self {
         Self::Io { what, path: path.to_owned(), source }
-    }
-}
-
-impl fmt::Display for FolderError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Used { path, pid: Some(pid) } => {
-                write!(f, "{}: the data folder is in use by process {pid}", path.display())
-            }
-            Self::Used { path, pid: None } => {
-                write!(f, "{}: the data folder is in use by another process", path.display())
-            }
-            Self::Io { what, path, source } => write!(f, "can't {what} {}: {source}", path.display()),
-            Self::Damaged { path, why } => write!(
-                f,
-                "{} is damaged: {why}. Restore it from a copy, or start with an empty folder, as a new node",
-                path.display()
-            ),
-            Self::Newer { path, known, got } => write!(
-                f,
-                "{} has format {got}, this program knows formats up to {known}: use the newer program that wrote it",
-                path.display()
-            ),
-        }
-    }
-}
-
-impl std::error::Error for FolderError {
-    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
-        match self {
-            Self::Io { source, .. } => Some(source),
-            Self::Used { .. } | Self::Damaged { .. } | Self::Newer { .. } => None,
-        }
     }
 }
 

@@ -20,7 +20,6 @@ pub mod authority;
 mod cluster_id;
 pub mod files;
 pub mod folder;
-mod hex;
 pub mod home;
 mod name;
 mod newcomer;
@@ -32,3 +31,10 @@ pub use self::cluster_id::ClusterId;
 pub use self::name::NodeName;
 pub(crate) use self::name::{cluster_asked_for, reception};
 pub use self::newcomer::{Admission, Admitted, Newcomer};
+
+/// Decodes exactly `N` bytes. Rejects uppercase digits, so that an id or a token has only one spelling.
+fn decode_hex<const N: usize>(text: &str) -> Option<[u8; N]> {
+    let mut bytes = [0; N];
+    hex::decode_to_slice(text, &mut bytes).ok()?;
+    (!text.bytes().any(|digit| digit.is_ascii_uppercase())).then_some(bytes)
+}

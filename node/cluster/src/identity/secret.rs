@@ -125,14 +125,16 @@ impl fmt::Debug for ClusterSecret {
 }
 
 /// Sealed bytes that can't be opened.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unsealable {
     /// Too few to be sealed ones.
+    #[error("{bytes} bytes are too few to be sealed ones")]
     Short {
         /// So many.
         bytes: usize,
     },
     /// Sealed by another program than this.
+    #[error("sealed in format {got}, this program knows {known}")]
     Format {
         /// The one that is known.
         known: u8,
@@ -140,28 +142,12 @@ pub enum Unsealable {
         got: u8,
     },
     /// Sealed by another cluster or for another purpose, or changed since.
+    #[error("expected bytes that this cluster sealed as {purpose:?}; they are not, or were changed")]
     OtherKey {
         /// What they were expected to be sealed for.
         purpose: Purpose,
     },
 }
-
-impl fmt::Display for Unsealable {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Short { bytes } => write!(f, "{bytes} bytes are too few to be sealed ones"),
-            Self::Format { known, got } => write!(f, "sealed in format {got}, this program knows {known}"),
-            Self::OtherKey { purpose } => {
-                write!(
-                    f,
-                    "expected bytes that this cluster sealed as {purpose:?}; they are not, or were changed"
-                )
-            }
-        }
-    }
-}
-
-impl std::error::Error for Unsealable {}
 
 #[cfg(test)]
 mod tests {

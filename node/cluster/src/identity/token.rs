@@ -15,7 +15,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use ring::{digest, hmac};
 use serde::{Deserialize, Serialize};
 
-use super::{ClusterId, hex};
+use super::{ClusterId, decode_hex};
 
 /// The environment variable that may hold a token.
 pub const VARIABLE: &str = "TOLLGATE_JOIN_TOKEN";
@@ -127,7 +127,7 @@ fn seconds(at: SystemTime) -> u64 {
 impl fmt::Display for JoinToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { cluster, fingerprint, pass: Pass { secret, expires_s } } = self;
-        let (fingerprint, secret) = (hex::encode(&fingerprint.0), hex::encode(secret));
+        let (fingerprint, secret) = (hex::encode(fingerprint.0), hex::encode(secret));
         let text = format!("{PREFIX}.{cluster}.{fingerprint}.{expires_s}.{secret}");
         write!(f, "{text}.{:08x}", crc32fast::hash(text.as_bytes()))
     }
@@ -153,9 +153,9 @@ impl FromStr for JoinToken {
         let wrong = |part: &str| format!("join token: {part} can't be read");
         Ok(Self {
             cluster: cluster.parse().map_err(|_| wrong("the cluster's id"))?,
-            fingerprint: Fingerprint(hex::decode(fingerprint).ok_or_else(|| wrong("the fingerprint"))?),
+            fingerprint: Fingerprint(decode_hex(fingerprint).ok_or_else(|| wrong("the fingerprint"))?),
             pass: Pass {
-                secret: hex::decode(secret).ok_or_else(|| wrong("the secret"))?,
+                secret: decode_hex(secret).ok_or_else(|| wrong("the secret"))?,
                 expires_s: expires.parse().map_err(|_| wrong("the last day"))?,
             },
         })

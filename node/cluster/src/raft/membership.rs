@@ -1,7 +1,6 @@
 //! The membership's controller and openraft: what a leader's metrics say, and one of its steps carried out.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::time::Duration;
 
 use openraft::alias::CommittedLeaderIdOf;
@@ -19,13 +18,16 @@ use crate::members::{Change, Follower, Membership, Phase, Place, Replication, Re
 pub const COMMIT_MOST: Duration = Duration::from_secs(10);
 
 /// Why a step was not done. The next look at the metrics tells what is to be done now.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum Undone {
     /// Another one leads, or the membership is another one by now, or the last change is not through.
+    #[error("the membership was not changed: {0}")]
     Superseded(ClientWriteError<Types>),
     /// It did not commit within [`COMMIT_MOST`]; it may yet.
+    #[error("the change of the membership did not commit within {COMMIT_MOST:?}")]
     NotInTime,
     /// This node's Raft has ended.
+    #[error("Raft has ended: {0}")]
     Ended(Fatal<Types>),
 }
 
@@ -112,17 +114,3 @@ fn revision(position: LogPosition) -> Revision {
 fn position(revision: Revision) -> LogPosition {
     LogPosition::new(CommittedLeaderIdOf::<Types> { term: revision.term }, revision.index)
 }
-
-impl fmt::Display for Undone {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Superseded(why) => write!(f, "the membership was not changed: {why}"),
-            Self::NotInTime => {
-                write!(f, "the change of the membership did not commit within {COMMIT_MOST:?}")
-            }
-            Self::Ended(why) => write!(f, "Raft has ended: {why}"),
-        }
-    }
-}
-
-impl std::error::Error for Undone {}

@@ -1,8 +1,7 @@
 //! What one node is started with.
 
-use std::fmt;
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
+use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::path::PathBuf;
 
 use crate::identity::token::JoinToken;
@@ -92,21 +91,11 @@ impl Door {
 }
 
 /// Bound to all addresses, a node has to be told which of them peers reach.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "{listen} is every address: say which one the other nodes reach with --advertise, as in --advertise 10.0.0.1:{}",
+    .listen.port()
+)]
 pub struct NotReachable {
     listen: SocketAddr,
 }
-
-impl fmt::Display for NotReachable {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let port = self.listen.port();
-        let example = SocketAddr::from((Ipv4Addr::new(10, 0, 0, 1), port));
-        write!(
-            f,
-            "{} is every address: say which one the other nodes reach with --advertise, as in --advertise {example}",
-            self.listen
-        )
-    }
-}
-
-impl std::error::Error for NotReachable {}

@@ -44,21 +44,31 @@ pub(super) struct Started {
 }
 
 /// Why a node did not start.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// The data folder.
+    #[error("{0}")]
     Folder(FolderError),
     /// Its Raft group.
+    #[error("{0}")]
     Consensus(ConsensusError),
     /// Nobody let it in.
+    #[error("{0}")]
     Join(JoinError),
     /// It is to join, and has no token.
+    #[error(
+        "--join needs the cluster's join token: set TOLLGATE_JOIN_TOKEN or give --join-token-file (the \
+        cluster's first node wrote it to join-token in its data folder)"
+    )]
     NoToken,
     /// Where it listens is no address for others.
+    #[error("{0}")]
     NotReachable(NotReachable),
     /// Its gossip.
+    #[error("{0}")]
     Gossip(crate::gossip::StartError),
     /// What can't be, and what was seen.
+    #[error("{0}")]
     Failed(String),
 }
 
@@ -179,22 +189,3 @@ async fn found(started: &Started, voters: Option<u8>) -> Result<(), StartError> 
 
 /// A cluster survives the loss of one node with three voters.
 const WANTED_VOTERS: u8 = 3;
-
-impl fmt::Display for StartError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Folder(error) => error.fmt(f),
-            Self::Consensus(error) => error.fmt(f),
-            Self::Join(error) => error.fmt(f),
-            Self::NoToken => f.write_str(
-                "--join needs the cluster's join token: set TOLLGATE_JOIN_TOKEN or give --join-token-file (the \
-                 cluster's first node wrote it to join-token in its data folder)",
-            ),
-            Self::NotReachable(error) => error.fmt(f),
-            Self::Gossip(error) => error.fmt(f),
-            Self::Failed(why) => f.write_str(why),
-        }
-    }
-}
-
-impl std::error::Error for StartError {}

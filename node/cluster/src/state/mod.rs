@@ -23,8 +23,6 @@ pub mod sealed;
 pub mod snapshot;
 pub mod warnings;
 
-use std::fmt;
-
 use tollgate_ratelimit::ledger::command::NodeId;
 use tollgate_ratelimit::ledger::outcome::Nudge;
 use tollgate_ratelimit::{Command, Ledger};
@@ -72,7 +70,8 @@ pub enum Part {
 
 /// The cluster uses a format that this program does not know. It must stop: to refuse what others take would make its state
 /// another one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the cluster uses format {got}, this program knows {known}: run a newer one")]
 pub struct TooNew {
     /// The newest that is known.
     pub known: u32,
@@ -229,15 +228,6 @@ impl Effect {
         Self { applied, nudges: Vec::new(), changed }
     }
 }
-
-impl fmt::Display for TooNew {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { known, got } = self;
-        write!(f, "the cluster uses format {got}, this program knows {known}: run a newer one")
-    }
-}
-
-impl std::error::Error for TooNew {}
 
 #[cfg(test)]
 mod state_test;

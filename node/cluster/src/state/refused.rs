@@ -5,16 +5,19 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 /// A proposal that can't be taken: what was expected, and what came. Nothing of it was applied.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Refused {
     /// The first entry founds the cluster; nothing else is taken before.
+    #[error("expected the entry that founds the cluster to come first")]
     NotFounded,
     /// It is a cluster already, and another one.
+    #[error("this is the cluster {} already", hex::encode(.cluster))]
     AlreadyFounded {
         /// Which one.
         cluster: [u8; 16],
     },
     /// Something was changed since the proposer looked.
+    #[error("{what} was changed meanwhile: expected revision {expected}, it is {got}")]
     Conflict {
         /// What.
         what: String,
@@ -24,11 +27,13 @@ pub enum Refused {
         got: u64,
     },
     /// No node was ever given this id, or it was forgotten long ago.
+    #[error("no node has the id {node}")]
     UnknownNode {
         /// The id.
         node: u64,
     },
     /// The node was forgotten: it must come back as a new one.
+    #[error("node {node} ({name}) was forgotten: it has to join again, as a new node")]
     ForgottenNode {
         /// Its id.
         node: u64,
@@ -36,6 +41,7 @@ pub enum Refused {
         name: String,
     },
     /// A later run of the node is known, or this one with another address: two processes have the same identity.
+    #[error("run {got} of node {node} came, run {newest} is known: do two processes use its data?")]
     OldIncarnation {
         /// The node.
         node: u64,
@@ -45,6 +51,7 @@ pub enum Refused {
         got: u64,
     },
     /// Something is longer than it may be.
+    #[error("{what}: {bytes} bytes, at most {most} are taken")]
     TooLong {
         /// What.
         what: String,
@@ -54,6 +61,7 @@ pub enum Refused {
         most: u64,
     },
     /// There are as many as there may be.
+    #[error("there may be {most} {what}, and there are")]
     Full {
         /// Of what.
         what: String,
@@ -61,6 +69,7 @@ pub enum Refused {
         most: u64,
     },
     /// A value that can't be taken.
+    #[error("{field}: expected {expected}, {got} came")]
     Invalid {
         /// Where.
         field: String,
@@ -88,34 +97,3 @@ pub(super) fn fits(what: &str, bytes: usize, most: usize) -> Result<(), Refused>
     }
     Err(Refused::TooLong { what: what.to_owned(), bytes: bytes as u64, most: most as u64 })
 }
-
-impl fmt::Display for Refused {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NotFounded => f.write_str("expected the entry that founds the cluster to come first"),
-            Self::AlreadyFounded { cluster } => {
-                write!(f, "this is the cluster {:032x} already", u128::from_be_bytes(*cluster))
-            }
-            Self::Conflict { what, expected, got } => {
-                write!(f, "{what} was changed meanwhile: expected revision {expected}, it is {got}")
-            }
-            Self::UnknownNode { node } => write!(f, "no node has the id {node}"),
-            Self::ForgottenNode { node, name } => {
-                write!(f, "node {node} ({name}) was forgotten: it has to join again, as a new node")
-            }
-            Self::OldIncarnation { node, newest, got } => {
-                write!(
-                    f,
-                    "run {got} of node {node} came, run {newest} is known: do two processes use its data?"
-                )
-            }
-            Self::TooLong { what, bytes, most } => {
-                write!(f, "{what}: {bytes} bytes, at most {most} are taken")
-            }
-            Self::Full { what, most } => write!(f, "there may be {most} {what}, and there are"),
-            Self::Invalid { field, expected, got } => write!(f, "{field}: expected {expected}, {got} came"),
-        }
-    }
-}
-
-impl std::error::Error for Refused {}

@@ -5,7 +5,6 @@
 //! tollsnap header (cluster id) · head: format, where in the log · cluster · nodes · resources · history · the ledger's sections · end
 //! ```
 
-use std::fmt;
 use std::io::{Read, Write};
 
 use serde::{Deserialize, Serialize};
@@ -41,17 +40,22 @@ pub struct Restored {
 }
 
 /// A snapshot that can't be taken.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RestoreError {
     /// The bytes are not those of a snapshot, or were changed.
+    #[error("{0}")]
     Unreadable(SnapshotError),
     /// It is one of a newer format.
+    #[error("{0}")]
     TooNew(TooNew),
     /// It has no head, or more than one.
+    #[error("expected a snapshot to begin with one head")]
     NoHead,
     /// Its header says another cluster than its contents.
+    #[error("the header says another cluster than the contents")]
     OtherCluster,
     /// It is whole, and tells of a ledger that can't be.
+    #[error("a ledger that can't be: {}", .0.0)]
     Inconsistent(Violation),
 }
 
@@ -138,17 +142,3 @@ impl From<SnapshotError> for RestoreError {
         Self::Unreadable(error)
     }
 }
-
-impl fmt::Display for RestoreError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Unreadable(error) => write!(f, "{error}"),
-            Self::TooNew(error) => write!(f, "{error}"),
-            Self::NoHead => f.write_str("expected a snapshot to begin with one head"),
-            Self::OtherCluster => f.write_str("the header says another cluster than the contents"),
-            Self::Inconsistent(Violation(what)) => write!(f, "a ledger that can't be: {what}"),
-        }
-    }
-}
-
-impl std::error::Error for RestoreError {}

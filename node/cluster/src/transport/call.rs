@@ -1,7 +1,6 @@
 //! How a call to another node can fail, and whether it may have been done all the same.
 
-use std::error::Error;
-use std::fmt;
+use std::error::Error as _;
 use std::time::Duration;
 
 use tonic::Status;
@@ -11,14 +10,16 @@ use super::refusal::Refusal;
 use super::verify::NOT_OURS;
 
 /// A call that brought no answer.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
     /// There is no connection: nothing was sent.
+    #[error("{why}")]
     Unreachable {
         /// Why not.
         why: String,
     },
     /// The message is larger than the call takes: nothing was sent.
+    #[error("a message of {bytes} bytes; at most {most} are taken")]
     TooLarge {
         /// How large it is.
         bytes: usize,
@@ -26,13 +27,16 @@ pub enum CallError {
         most: usize,
     },
     /// The other node said no.
+    #[error("refused: {0}")]
     Refused(Refusal),
     /// No answer in time.
+    #[error("no answer within {within:?}")]
     TimedOut {
         /// The time that it had.
         within: Duration,
     },
     /// The connection broke, or what came is no answer.
+    #[error("the call broke: {why}")]
     Broken {
         /// What happened.
         why: String,
@@ -77,19 +81,3 @@ impl From<Refusal> for CallError {
         Self::Refused(refusal)
     }
 }
-
-impl fmt::Display for CallError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Unreachable { why } => f.write_str(why),
-            Self::TooLarge { bytes, most } => {
-                write!(f, "a message of {bytes} bytes; at most {most} are taken")
-            }
-            Self::Refused(refusal) => write!(f, "refused: {refusal}"),
-            Self::TimedOut { within } => write!(f, "no answer within {within:?}"),
-            Self::Broken { why } => write!(f, "the call broke: {why}"),
-        }
-    }
-}
-
-impl Error for CallError {}

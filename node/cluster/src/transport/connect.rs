@@ -1,7 +1,6 @@
 //! One connection to a node: its host looked up, TCP, TLS with the name that it must have.
 
 use std::collections::BTreeSet;
-use std::fmt;
 use std::future::Future;
 use std::io;
 use std::pin::{Pin, pin};
@@ -73,7 +72,8 @@ pub(super) struct Dial {
 }
 
 /// Why there is no connection.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{whom}: {why}")]
 pub(super) struct DialError {
     pub(super) who: Answerer,
     whom: String,
@@ -218,14 +218,6 @@ pub(super) async fn reach(address: &str) -> io::Result<TcpStream> {
     }
     Err(last)
 }
-
-impl fmt::Display for DialError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.whom, self.why)
-    }
-}
-
-impl std::error::Error for DialError {}
 
 #[cfg(test)]
 mod tests {

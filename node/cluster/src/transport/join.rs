@@ -1,7 +1,6 @@
 //! A newcomer's side of joining.
 
 use std::collections::BTreeSet;
-use std::fmt;
 use std::future::{Ready, ready};
 use std::io;
 use std::sync::Arc;
@@ -170,9 +169,10 @@ fn config(token: &JoinToken) -> ClientConfig {
 }
 
 /// Why a node did not get in.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum JoinError {
     /// The cluster does not take the token.
+    #[error("{address} does not let this node join: {why}")]
     Barred {
         /// Who said so.
         address: String,
@@ -180,6 +180,7 @@ pub enum JoinError {
         why: String,
     },
     /// Whoever answers is not of the token's cluster.
+    #[error("expected a node of the join token's cluster at {address}: {why}")]
     Another {
         /// Which one.
         address: String,
@@ -187,34 +188,22 @@ pub enum JoinError {
         why: String,
     },
     /// The cluster gave something else than what was asked for.
+    #[error("the answer to joining can't be taken: {why}")]
     Misled {
         /// What.
         why: String,
     },
     /// Nobody could be asked. It may be tried again.
+    #[error("no node could be asked to join:{}", list_failures(.tried))]
     Nobody {
         /// Who, and what happened.
         tried: Vec<(String, CallError)>,
     },
 }
 
-impl fmt::Display for JoinError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Barred { address, why } => write!(f, "{address} does not let this node join: {why}"),
-            Self::Another { address, why } => {
-                write!(f, "expected a node of the join token's cluster at {address}: {why}")
-            }
-            Self::Misled { why } => write!(f, "the answer to joining can't be taken: {why}"),
-            Self::Nobody { tried } => {
-                f.write_str("no node could be asked to join:")?;
-                tried.iter().try_for_each(|(address, error)| write!(f, " {address}: {error};"))
-            }
-        }
-    }
+fn list_failures(tried: &[(String, CallError)]) -> String {
+    tried.iter().map(|(address, error)| format!(" {address}: {error};")).collect::<Vec<_>>().concat()
 }
-
-impl std::error::Error for JoinError {}
 
 #[cfg(test)]
 #[path = "join_test.rs"]

@@ -11,9 +11,10 @@ use crate::identity::token::Barred;
 use crate::state::nodes::Member;
 
 /// Why a node did not do what it was asked.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Refusal {
     /// The caller is of another cluster, or takes this for one.
+    #[error("this is a node of cluster {here}, the call is for cluster {asked}")]
     OtherCluster {
         /// The one that this node belongs to.
         here: ClusterId,
@@ -21,6 +22,7 @@ pub enum Refusal {
         asked: ClusterId,
     },
     /// Another node was meant: the address is somebody else's now.
+    #[error("this is node {here}, the call is for node {asked}")]
     OtherNode {
         /// Who this is.
         here: u64,
@@ -28,6 +30,7 @@ pub enum Refusal {
         asked: u64,
     },
     /// The caller's certificate is another node's than the call claims.
+    #[error("the call claims to be from node {claimed}, the certificate is node {certificate}'s")]
     NotYourName {
         /// Whose certificate it is.
         certificate: u64,
@@ -35,13 +38,16 @@ pub enum Refusal {
         claimed: u64,
     },
     /// The caller was forgotten: it must come back as a new node.
+    #[error("node {node} was forgotten: it has to join again, as a new node with an empty data folder")]
     Forgotten {
         /// Its id.
         node: u64,
     },
     /// The pass lets nobody in.
+    #[error("{0}")]
     Barred(Barred),
     /// A version of the protocol that this program does not know.
+    #[error("version {got} of the protocol between nodes is not known here; version {known} is")]
     Version {
         /// The one that it knows.
         known: u8,
@@ -49,36 +55,43 @@ pub enum Refusal {
         got: u8,
     },
     /// No such call.
+    #[error("there is no call `{path}`")]
     NoSuchCall {
         /// What was called.
         path: String,
     },
     /// What came can't be read.
+    #[error("can't be read: {why}")]
     Malformed {
         /// What was expected and what came.
         why: String,
     },
     /// Only the leader can do that.
+    #[error("not the leader{}", leader_hint(.leader.as_ref()))]
     NotLeader {
         /// The leader, if this node knows one.
         leader: Option<Leader>,
     },
     /// No majority of the voters answers.
+    #[error("no quorum: {why}")]
     NoQuorum {
         /// Who was missing.
         why: String,
     },
     /// Too much to do already; it was not begun.
+    #[error("busy: {what}")]
     Busy {
         /// With what.
         what: String,
     },
     /// It took too long, or ended in the middle. Whether it was done is not known.
+    #[error("the outcome is not known: {why}")]
     OutcomeUnknown {
         /// What happened.
         why: String,
     },
     /// It was not done.
+    #[error("{why}")]
     Failed {
         /// Why.
         why: String,
@@ -130,41 +143,9 @@ impl Refusal {
     }
 }
 
-impl fmt::Display for Refusal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::OtherCluster { here, asked } => {
-                write!(f, "this is a node of cluster {here}, the call is for cluster {asked}")
-            }
-            Self::OtherNode { here, asked } => write!(f, "this is node {here}, the call is for node {asked}"),
-            Self::NotYourName { certificate, claimed } => {
-                write!(
-                    f,
-                    "the call claims to be from node {claimed}, the certificate is node {certificate}'s"
-                )
-            }
-            Self::Forgotten { node } => {
-                write!(
-                    f,
-                    "node {node} was forgotten: it has to join again, as a new node with an empty data folder"
-                )
-            }
-            Self::Barred(why) => why.fmt(f),
-            Self::Version { known, got } => {
-                write!(f, "version {got} of the protocol between nodes is not known here; version {known} is")
-            }
-            Self::NoSuchCall { path } => write!(f, "there is no call `{path}`"),
-            Self::Malformed { why } => write!(f, "can't be read: {why}"),
-            Self::NotLeader { leader: Some(Leader { node, member }) } => {
-                write!(f, "not the leader; that is node {node}, {member}")
-            }
-            Self::NotLeader { leader: None } => f.write_str("not the leader, and none is known"),
-            Self::NoQuorum { why } => write!(f, "no quorum: {why}"),
-            Self::Busy { what } => write!(f, "busy: {what}"),
-            Self::OutcomeUnknown { why } => write!(f, "the outcome is not known: {why}"),
-            Self::Failed { why } => f.write_str(why),
-        }
+fn leader_hint(leader: Option<&Leader>) -> String {
+    match leader {
+        Some(Leader { node, member }) => format!("; that is node {node}, {member}"),
+        None => ", and none is known".to_owned(),
     }
 }
-
-impl std::error::Error for Refusal {}

@@ -183,16 +183,9 @@ impl fmt::Debug for Tls {
 }
 
 /// Credentials that TLS can't take. Those before stay in force.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the node's certificate or key can't be used: {0}")]
 pub struct UnusableKeys(String);
-
-impl fmt::Display for UnusableKeys {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "the node's certificate or key can't be used: {}", self.0)
-    }
-}
-
-impl std::error::Error for UnusableKeys {}
 
 #[cfg(test)]
 #[path = "tls_test.rs"]

@@ -110,7 +110,7 @@ fn stranger(stranger: Stranger) -> Error {
 }
 
 /// Somebody who is not who was expected.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 struct Stranger {
     cluster: ClusterId,
     shown: Result<NodeName, String>,
@@ -132,5 +132,3 @@ impl fmt::Display for Stranger {
         why.iter().try_for_each(|why| write!(f, " ({why})"))
     }
 }
-
-impl std::error::Error for Stranger {}

@@ -1,6 +1,5 @@
 //! Whose log this is, and why one could not be opened.
 
-use std::error::Error;
 use std::fmt;
 use std::io;
 use std::path::PathBuf;
@@ -23,9 +22,15 @@ impl fmt::Display for Owner {
 }
 
 /// Why a log could not be opened.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum OpenError {
     /// The log has lost what it held. This node must not vote under its id again: it joins anew, as a new node.
+    #[error(
+        "{path}: the log was lost: {}, and now {}. This node must come back under a new id: \
+         remove its data folder, start it with --join, and forget the old one (tollgate node forget)",
+        .held.map_or("its marker is gone".to_owned(), |held| format!("it held {}", what(held))),
+        .found.map_or("there is none".to_owned(), what)
+    )]
     Lost {
         /// The log's folder.
         path: PathBuf,
@@ -35,6 +40,7 @@ pub enum OpenError {
         found: Option<Reached>,
     },
     /// What lies there is not what was written.
+    #[error("{path}: the log is damaged: {what}")]
     Corrupt {
         /// The file or folder.
         path: PathBuf,
@@ -42,6 +48,7 @@ pub enum OpenError {
         what: String,
     },
     /// A newer Tollgate has written it.
+    #[error("{path}: format {found} was written by a newer Tollgate; this one knows up to {known}")]
     Newer {
         /// The marker.
         path: PathBuf,
@@ -51,6 +58,7 @@ pub enum OpenError {
         known: u64,
     },
     /// It belongs to another node or another cluster.
+    #[error("{path}: a log of {expected} was expected, it is of {found}")]
     Foreign {
         /// The marker.
         path: PathBuf,
@@ -60,11 +68,13 @@ pub enum OpenError {
         expected: Owner,
     },
     /// There is a log where a new one was to be made.
+    #[error("{path}: an empty place for a new log was expected, there is a log")]
     Exists {
         /// The log's folder.
         path: PathBuf,
     },
     /// The disk said no.
+    #[error("{path}: {source}")]
     Io {
         /// The file or folder.
         path: PathBuf,
@@ -73,56 +83,7 @@ pub enum OpenError {
     },
 }
 
-impl fmt::Display for OpenError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Lost { path, held, found } => {
-                let path = path.display();
-                let held =
-                    held.map_or("its marker is gone".to_owned(), |held| format!("it held {}", what(held)));
-                let found = found.map_or("there is none".to_owned(), what);
-                write!(
-                    f,
-                    "{path}: the log was lost: {held}, and now {found}. This node must come back under a new id: "
-                )?;
-                write!(
-                    f,
-                    "remove its data folder, start it with --join, and forget the old one (tollgate node forget)"
-                )
-            }
-            Self::Corrupt { path, what } => write!(f, "{}: the log is damaged: {what}", path.display()),
-            Self::Newer { path, found, known } => {
-                let path = path.display();
-                write!(
-                    f,
-                    "{path}: format {found} was written by a newer Tollgate; this one knows up to {known}"
-                )
-            }
-            Self::Foreign { path, found, expected } => {
-                write!(f, "{}: a log of {expected} was expected, it is of {found}", path.display())
-            }
-            Self::Exists { path } => {
-                write!(f, "{}: an empty place for a new log was expected, there is a log", path.display())
-            }
-            Self::Io { path, source } => write!(f, "{}: {source}", path.display()),
-        }
-    }
-}
-
 fn what(reached: Reached) -> String {
     let entries = reached.index.map_or("no entry".to_owned(), |index| format!("entries up to {index}"));
     format!("{entries} and {} saved votes", reached.votes)
-}
-
-impl Error for OpenError {
-    fn source(&self) -> Option<&(dyn Error + 'static)> {
-        match self {
-            Self::Io { source, .. } => Some(source),
-            Self::Lost { .. }
-            | Self::Corrupt { .. }
-            | Self::Newer { .. }
-            | Self::Foreign { .. }
-            | Self::Exists { .. } => None,
-        }
-    }
 }
