@@ -1,6 +1,14 @@
 //! The house rules that a machine can check: file length, module docs, no dead files, and that the pure crates stay
 //! pure. What is not checked decays.
+//!
+//! This file uses only `std`, so it also runs without building the workspace. From the repository root:
+//!
+//! ```sh
+//! CARGO=cargo CARGO_MANIFEST_DIR=$PWD/jepsen-style-tests \
+//!     rustc --edition 2024 --test jepsen-style-tests/tests/tidy.rs -o /tmp/tidy && /tmp/tidy cycle
+//! ```
 
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -23,6 +31,8 @@ const IMPURE: [&str; 12] = [
     "async-trait",
 ];
 const CRATES: [&str; 5] = ["ratelimit", "api", "crds", "node", "jepsen-style-tests"];
+/// Source folders whose top-level modules must not import each other in a cycle.
+const ACYCLIC: &[&str] = &["node/cluster/src"];
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the crate lies in the workspace").to_owned()
@@ -149,4 +159,204 @@ fn no_default_build_has_planted_faults() {
     let packages = String::from_utf8_lossy(&output.stdout);
     assert!(packages.contains("tollgate-cluster"), "{}", String::from_utf8_lossy(&output.stderr));
     assert!(!packages.contains("planted-faults"), "{packages}");
+}
+
+#[test]
+fn top_level_modules_have_no_import_cycle() {
+    for folder in ACYCLIC {
+        let imports = imports(&root().join(folder));
+        assert!(!imports.is_empty(), "no imports were found in {folder}");
+        check(&format!("import cycles in {folder}"), &cycles(&imports));
+    }
+}
+
+#[test]
+fn cycle_check_finds_imports_in_non_test_code_only() {
+    #[rustfmt::skip]
+    let cases = [
+        // source of the module `a::b`                               top-level names
+        ("use crate::x::Y; fn f() { crate::z::g() }",                "x z"),
+        ("use crate::{x::{self, inner}, y as other, z};",            "x y z"),
+        ("use super::sibling; use super::super::{x, y};",            "x y"),
+        ("mod c { use super::super::sibling; } use super::super::x;", "x"),
+        ("#[cfg(test)] mod tests { use crate::x; } use crate::y;",   "y"),
+        ("#[cfg(test)] use crate::{x, z}; use crate::y;",            "y"),
+        ("#[cfg(test)] fn f<A, B>() { crate::x() } use crate::y;",   "y"),
+        ("struct S { #[cfg(test)] f: crate::x::X } use crate::y;",   "y"),
+        ("// crate::x\n/* crate::z */ use crate::y;",                "y"),
+        (r##"f("\" crate::x", r#"" crate::z"#, '"', crate::y);"##,   "y"),
+    ];
+    for (source, expected) in cases {
+        let found: Vec<&str> = scan(source, 2).imports.into_iter().map(|(name, _)| name).collect();
+        assert_eq!(found.join(" "), expected, "{source}");
+    }
+}
+
+/// For each top-level module, the modules that it imports, each with the `file:line` of one import.
+type Imports = BTreeMap<String, BTreeMap<String, String>>;
+
+/// Describes the shortest cycle through each module, without duplicates.
+fn cycles(imports: &Imports) -> Vec<String> {
+    let cycles = imports.keys().filter_map(|start| shortest_cycle(imports, start));
+    let describe = |mut cycle: Vec<&str>| {
+        let first = (0..cycle.len()).min_by_key(|index| cycle[*index]).unwrap_or(0);
+        cycle.rotate_left(first);
+        cycle.push(cycle[0]);
+        let places: Vec<&str> = cycle.windows(2).map(|pair| imports[pair[0]][pair[1]].as_str()).collect();
+        format!("{} ({})", cycle.join(" -> "), places.join(", "))
+    };
+    cycles.map(describe).collect::<BTreeSet<_>>().into_iter().collect()
+}
+
+fn shortest_cycle<'a>(imports: &'a Imports, start: &'a str) -> Option<Vec<&'a str>> {
+    let (mut paths, mut visited) = (VecDeque::from([vec![start]]), BTreeSet::new());
+    while let Some(path) = paths.pop_front() {
+        for next in imports.get(*path.last()?).into_iter().flat_map(BTreeMap::keys) {
+            if next == start {
+                return Some(path);
+            }
+            if visited.insert(next) {
+                paths.push_back([&path[..], &[next.as_str()]].concat());
+            }
+        }
+    }
+    None
+}
+
+/// Follows the `mod` declarations from the crate root. Items that the root re-exports are not resolved.
+fn imports(folder: &Path) -> Imports {
+    let mut imports = Imports::new();
+    let mut modules: Vec<Vec<String>> = vec![Vec::new()];
+    while let Some(module) = modules.pop() {
+        let path = module.join("/");
+        let candidates = if module.is_empty() {
+            ["lib.rs".to_owned(), "main.rs".to_owned()]
+        } else {
+            [format!("{path}.rs"), format!("{path}/mod.rs")]
+        };
+        let file = candidates.iter().find(|file| folder.join(file).exists());
+        let file = file.unwrap_or_else(|| panic!("{} has none of {candidates:?}", folder.display()));
+        let text = fs::read_to_string(folder.join(file)).expect("source is text");
+        let found = scan(&text, module.len());
+        modules.extend(found.submodules.iter().map(|name| [&module[..], &[(*name).to_owned()]].concat()));
+        let Some(from) = module.first() else { continue };
+        for (to, line) in found.imports.into_iter().filter(|(to, _)| to != from) {
+            let targets = imports.entry(from.clone()).or_default();
+            targets.entry(to.to_owned()).or_insert_with(|| format!("{file}:{line}"));
+        }
+    }
+    imports
+}
+
+/// What the non-test code of one file declares and refers to.
+#[derive(Default)]
+struct Scan<'a> {
+    /// Modules declared with `mod name;`.
+    submodules: Vec<&'a str>,
+    /// Names in the crate root that paths refer to, with their line numbers.
+    imports: Vec<(&'a str, usize)>,
+}
+
+/// Scans a file whose module is `depth` levels below the crate root.
+fn scan(text: &str, depth: usize) -> Scan<'_> {
+    let (tokens, lines): (Vec<&str>, Vec<usize>) = tokenize(text).into_iter().unzip();
+    // `blocks` says for each open brace whether it belongs to an inline module.
+    let (mut found, mut blocks, mut at) = (Scan::default(), Vec::new(), 0);
+    while at < tokens.len() {
+        let rest = &tokens[at..];
+        match rest {
+            ["#", "[", "cfg", "(", "test", ")", "]", ..] => at += item_length(rest) - 1,
+            ["mod", name, ";", ..] => found.submodules.push(name),
+            ["{", ..] => blocks.push(matches!(tokens[..at], [.., "mod", _])),
+            ["}", ..] => _ = blocks.pop(),
+            ["crate" | "super", "::", ..] => {
+                let steps =
+                    rest.chunks(2).take_while(|step| matches!(step, ["crate" | "super", "::"])).count();
+                let depth = depth + blocks.iter().filter(|is_module| **is_module).count();
+                if rest[0] == "crate" || steps == depth {
+                    found
+                        .imports
+                        .extend(first_segments(&rest[2 * steps..]).into_iter().map(|name| (name, lines[at])));
+                }
+                at += 2 * steps - 1;
+            }
+            _ => {}
+        }
+        at += 1;
+    }
+    found
+}
+
+/// The number of tokens in the item that starts here. For a field, it includes the fields that follow.
+fn item_length(tokens: &[&str]) -> usize {
+    let mut depth = 0;
+    for (index, token) in tokens.iter().enumerate() {
+        match (*token, depth) {
+            (";", 0) | ("}", 1) => return index + 1,
+            (")" | "]" | "}", 0) => return index,
+            ("(" | "[" | "{", _) => depth += 1,
+            (")" | "]" | "}", _) => depth -= 1,
+            _ => {}
+        }
+    }
+    tokens.len()
+}
+
+/// `x` for `x::y`, and `x` and `z` for `{x::y, z}`.
+fn first_segments<'a>(tokens: &[&'a str]) -> Vec<&'a str> {
+    if tokens[0] != "{" {
+        return vec![tokens[0]];
+    }
+    let (mut names, mut depth) = (Vec::new(), 0);
+    for pair in tokens[..item_length(tokens)].windows(2) {
+        depth += i32::from(pair[0] == "{") - i32::from(pair[0] == "}");
+        if depth == 1 && matches!(pair[0], "{" | ",") && pair[1] != "}" {
+            names.push(pair[1]);
+        }
+    }
+    names
+}
+
+/// Splits source into words and punctuation, with line numbers. Drops comments, strings and character literals.
+fn tokenize(mut text: &str) -> Vec<(&str, usize)> {
+    let (mut tokens, mut line) = (Vec::new(), 1);
+    while let Some(first) = text.chars().next() {
+        let ignored =
+            if first.is_whitespace() { Some(first.len_utf8()) } else { comment_or_literal_length(text) };
+        let word = text.find(|next: char| !next.is_alphanumeric() && next != '_').unwrap_or(text.len());
+        let length = if text.starts_with("::") { 2 } else { word.max(first.len_utf8()) };
+        let (token, rest) = text.split_at(ignored.unwrap_or(length));
+        if ignored.is_none() {
+            tokens.push((token, line));
+        }
+        line += token.matches('\n').count();
+        text = rest;
+    }
+    tokens
+}
+
+fn comment_or_literal_length(text: &str) -> Option<usize> {
+    let through = |start: usize, end: &str| Some(start + text[start..].find(end)? + end.len());
+    if let Some(raw) = text.strip_prefix('r').or_else(|| text.strip_prefix("br")) {
+        let content = raw.trim_start_matches('#').strip_prefix('"')?;
+        let hashes = &raw[..raw.len() - content.len() - 1];
+        return through(text.len() - content.len(), &format!("\"{hashes}"));
+    }
+    match text.as_bytes() {
+        [b'/', b'/', ..] => through(2, "\n"),
+        [b'/', b'*', ..] => through(2, "*/"),
+        [b'\'', b'\\', ..] => through(3, "'"),
+        // Without the closing quote it is a lifetime.
+        [b'\'', ..] if text.chars().nth(2) == Some('\'') => through(1, "'"),
+        [b'"', content @ ..] => {
+            let mut is_escaped = false;
+            let end = content.iter().position(|byte| {
+                let is_end = *byte == b'"' && !is_escaped;
+                is_escaped = *byte == b'\\' && !is_escaped;
+                is_end
+            });
+            end.map(|end| end + 2)
+        }
+        _ => None,
+    }
 }
