@@ -49,6 +49,7 @@ mod recovery;
 mod regions;
 mod releases;
 mod request_forms;
+mod request_kinds;
 mod resources;
 mod scarcity;
 mod searches;

@@ -70,7 +70,8 @@ impl Mock {
             }
         });
         let serving = tokio::spawn(async move {
-            let (builder, mut connections) = (Builder::new(TokioExecutor::new()), JoinSet::new());
+            let (mut builder, mut connections) = (Builder::new(TokioExecutor::new()), JoinSet::new());
+            builder.http2().max_concurrent_streams(100); // The usual limit of providers.
             loop {
                 let (stream, _) = listener.accept().await.unwrap();
                 stream.set_nodelay(true).unwrap();

@@ -1,12 +1,13 @@
-//! A request's way, one file a step, in this order:
+//! The request pipeline. Each step has a folder, and each step's result is the next one's argument:
 //!
 //! ```text
 //!  accept → identify → route → admit → translate → forward ⇄ stream → meter → settle
-//!   http     key/JWT    model   reserve   dialect    backend    bytes    usage   ledger
+//!   http     key/JWT    rule    reserve   dialect    backend    bytes    usage   ledger
 //! ```
 //!
-//! What an HTTPRoute takes goes by [`pass`] instead, what an MCPRoute takes by [`mcp`]. Each step's result is the next one's argument, so that no step can be skipped. What happened on the way is kept in
-//! the [`Trail`](trail::Trail), which writes the access-log line when the request is over, however it ends.
+//! Model calls, HTTPRoute requests and MCP messages are kinds of request ([`accept::Kind`]). They share authentication,
+//! routing, admission, the upstream call and settlement. Only model calls are translated and metered. The response body owns
+//! the reservation and every permit until its last byte.
 
 pub(crate) mod accept;
 mod admit;
@@ -22,82 +23,79 @@ pub(crate) mod stream;
 mod translate;
 
 use std::sync::Arc;
-use std::time::Instant;
 
 use http::Response;
-use tollgate_crds::Door;
 
-use crate::config::Active;
-use crate::request::gateway::Gateway;
 use crate::telemetry::context::Trail;
-use accept::{Asked, Called, Incoming, Reading, cors};
+use accept::classify::{self, Asked, Called, Classified};
+use accept::{Incoming, Reading};
+use forward::Failover;
+use gateway::Gateway;
 use refusal::Refusal;
+use route::{Destination, Routed};
 use stream::ReplyBody;
+use stream::waiting::Admitted;
 
-/// Answers one request. It never fails: a refusal is an answer too, in the client's own dialect.
+/// Handles one request. It never fails: a refusal becomes an error response in the client's protocol.
 pub(crate) async fn answer(gateway: &Arc<Gateway>, mut incoming: Incoming) -> Response<ReplyBody> {
     accept::path::make_plain(incoming.request.uri_mut());
-    let asked = accept::asked(&incoming.request);
-    let dialect = accept::dialect(&asked, incoming.request.headers());
+    let config = gateway.config.latest(); // One snapshot for the whole request.
+    let Classified { door, asked, dialect, cors, mcp_errors } = classify::classify(&config, &incoming);
     let mut trail = Trail::begin(&gateway.telemetry, &incoming.request, incoming.peer, dialect);
     trail.span = gateway.telemetry.begin_span(incoming.request.headers_mut());
 
-    let config = gateway.config.latest(); // One snapshot for the whole request.
-    let door = accept::listener::door(&config, &incoming);
-    let active = Arc::clone(&config);
-    let page = cors::of(&active, door.as_ref().ok().copied().flatten(), incoming.request.headers());
-    let answered = match door {
+    let reading = Reading { gateway, config: &config, door };
+    let result = match asked {
+        Ok(Asked::Upstream(called)) => serve(reading, incoming, called, &mut trail).await,
+        Ok(Asked::Models { one, .. }) => {
+            route::models::list(reading, incoming, dialect, one.as_deref()).await
+        }
+        Ok(Asked::McpMetadata(document)) => Ok(document.serve(gateway, incoming.request.method()).await),
+        Ok(Asked::Preflight(response)) => Ok(response.map(|()| ReplyBody::pieces(Vec::new()))),
         Err(refusal) => Err(refusal),
-        Ok(_)
-            if let Some(page) = &page
-                && cors::is_question(incoming.request.method(), incoming.request.headers()) =>
-        {
-            Ok(page.answer())
-        }
-        Ok(Some(door)) if forward::proxy::takes(&config, door, &incoming, &asked) => {
-            Box::pin(forward::proxy::on(gateway, (config, door), incoming, &mut trail)).await
-        }
-        Ok(door) => match asked {
-            Ok(Asked::Model(called)) => {
-                trail.operation = called.endpoint.operation();
-                serve(gateway, (config, door), incoming, called, &mut trail).await
-            }
-            Ok(Asked::Models { one, .. }) => {
-                route::models::list(gateway, (&config, door), incoming, (dialect, one.as_deref())).await
-            }
-            Err(refusal) => Err(refusal),
-        },
     };
-    let mut response = answered.unwrap_or_else(|refusal| refusal.into_response(dialect, &mut trail));
-    if let Some(page) = page {
-        page.write(response.headers_mut());
+    let mut response = result.unwrap_or_else(|refusal| match mcp_errors {
+        Some(format) => format.render(refusal, &mut trail).map(ReplyBody::whole),
+        None => refusal.into_response(dialect, &mut trail),
+    });
+    if let Some(cors) = cors {
+        cors.write(response.headers_mut());
     }
     trail.label(response)
 }
 
-/// Carries one request from socket to settled bill. Start reading here.
+/// Carries one request from the socket to the ledger. Start reading here.
 async fn serve(
-    gateway: &Arc<Gateway>,
-    (config, door): (Arc<Active>, Option<Door>),
+    reading: Reading<'_>,
     incoming: Incoming,
-    asked: Called,
+    target: Called,
     trail: &mut Trail,
 ) -> Result<Response<ReplyBody>, Refusal> {
-    let mut accepted =
-        accept::read(incoming, asked, Reading { gateway, config: &config, door }, trail).await?;
-    let caller = identify::caller(&gateway.key_sets, &config, &mut accepted, trail).await?;
-    let plan = route::plan(&config, caller, &accepted, trail)?;
-    let begun = Instant::now();
-    let mut admission = admit::reserve(gateway, &plan, &accepted, trail).await?;
-    trail.admission = Some(begun.elapsed());
-    if accepted.peek.stream && accepted.endpoint.has_output() {
-        // The same steps as below, with keep-alives meanwhile.
-        return stream::waiting::forward(Arc::clone(gateway), plan, accepted, admission, trail).await;
-    }
-    let failover = forward::Failover::new(gateway, &plan, &accepted, &admission);
-    let reply = forward::first_output(failover, &mut admission, trail).await?;
+    let Reading { gateway, config, .. } = reading;
+    let mut accepted = accept::read(incoming, target, reading, trail).await?;
+    let caller = identify::caller(&gateway.key_sets, config, &mut accepted, trail).await?;
+    let (plan, destination) = route::plan(reading, caller, &mut accepted, trail).await?;
+    let unread_body = accepted.unread_body.take();
+    let routed = Routed { gateway, plan: &plan, accepted: &accepted };
+    let mut admission = admit::reserve(routed, trail).await?;
 
-    // The client is being answered now: nothing below may refuse.
-    let metered = meter::observe(reply, plan);
-    Ok(settle::when_done(gateway, metered, admission, trail))
+    let unmetered = match destination {
+        Destination::Model(endpoint) if accepted.peek.stream && endpoint.has_output() => {
+            // The same steps as below, with keep-alives until the first output.
+            let admitted = Admitted { plan, accepted, endpoint, admission };
+            return stream::waiting::forward(Arc::clone(gateway), admitted, trail).await;
+        }
+        Destination::Model(endpoint) => {
+            let failover = Failover::new(routed, endpoint, &admission);
+            let reply = forward::first_output(failover, &mut admission, trail).await?;
+            return Ok(settle::when_done(gateway, meter::observe(reply, plan), admission, trail));
+        }
+        // Boxed, so that model calls do not pay for the size of these futures.
+        Destination::Http(route) => {
+            let proxy = forward::proxy::Proxy { routed, route: &route };
+            Box::pin(proxy.forward(unread_body, &mut admission, trail)).await
+        }
+        Destination::Mcp(request) => Box::pin(request.forward(routed, &mut admission, trail)).await,
+    };
+    settle::unmetered(unmetered, admission, trail)
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use metrics::{Key, KeyName, Label, Recorder};
 use metrics_exporter_prometheus::PrometheusRecorder;
+use serde_json::value::RawValue;
 
 use super::context::{End, Trail};
 use super::metrics::METADATA;
@@ -54,6 +55,8 @@ const KNOWN: [&str; 25] = [
 pub(crate) struct Said {
     /// Such as `tools/call`; `response` where it answers a server.
     pub(crate) method: String,
+    /// The JSON-RPC id, which an error response repeats.
+    pub(crate) id: Option<Box<RawValue>>,
     /// Notices of progress that came back.
     pub(crate) progress: u64,
     /// What each side can do, where a session began.

@@ -1,25 +1,31 @@
 //! Pages of other sites: a browser asks first whether they may call, and shows them no answer that does not say so.
 
-use bytes::Bytes;
+use std::sync::Arc;
+
 use http::{HeaderMap, HeaderValue, Method, Response, StatusCode, header};
-use tollgate_crds::{Cors, Door};
+use tollgate_crds::{Cors, Door, HttpFound};
 
 use crate::config::Active;
-use crate::request::stream::ReplyBody;
 
 /// What was said for a page.
-pub(crate) struct Allowed<'c> {
-    cors: &'c Cors,
+pub(crate) struct Allowed {
+    cors: Arc<Cors>,
     origin: HeaderValue,
 }
 
-/// What a policy at the door says of the page that calls, if it may.
-pub(crate) fn of<'c>(config: &'c Active, door: Option<Door>, headers: &HeaderMap) -> Option<Allowed<'c>> {
+/// The policy that allows the request's origin: that of its HTTPRoute or MCPRoute, else one of the listener's model routes.
+pub(crate) fn of(
+    config: &Active,
+    door: Option<Door>,
+    route: Option<&HttpFound>,
+    headers: &HeaderMap,
+) -> Option<Allowed> {
     let origin = headers.get(header::ORIGIN)?;
-    let guards = config.snapshot.routes.guards(door?).iter().flatten();
-    let mut all = guards.filter_map(|access| access.cors.as_deref());
+    let of_route = route.and_then(|route| route.rule.rule.access.as_ref());
+    let policies = of_route.into_iter().chain(config.snapshot.routes.guards(door?).iter().flatten());
+    let mut all = policies.filter_map(|access| access.cors.as_ref());
     let cors = all.find(|cors| origin.to_str().is_ok_and(|origin| cors.allows(origin)))?;
-    Some(Allowed { cors, origin: origin.clone() })
+    Some(Allowed { cors: Arc::clone(cors), origin: origin.clone() })
 }
 
 /// Whether a browser only asks.
@@ -27,12 +33,12 @@ pub(crate) fn is_question(method: &Method, headers: &HeaderMap) -> bool {
     method == Method::OPTIONS && headers.contains_key(header::ACCESS_CONTROL_REQUEST_METHOD)
 }
 
-impl Allowed<'_> {
+impl Allowed {
     /// The answer to a browser's question.
-    pub(crate) fn answer(&self) -> Response<ReplyBody> {
-        let mut response = Response::new(ReplyBody::whole(Bytes::new()));
+    pub(crate) fn answer(&self) -> Response<()> {
+        let mut response = Response::new(());
         *response.status_mut() = StatusCode::NO_CONTENT;
-        let Cors { methods, headers, max_age, .. } = self.cors;
+        let Cors { methods, headers, max_age, .. } = &*self.cors;
         for (name, value) in [
             (header::ACCESS_CONTROL_ALLOW_METHODS, methods),
             (header::ACCESS_CONTROL_ALLOW_HEADERS, headers),

@@ -1,32 +1,36 @@
-//! accept: what did the client ask for, and is it whole and well-formed?
+//! Accept: classifies a request and checks that it is complete and well-formed.
 //!
-//! The body is read once, up to the limit, and only what routing and admission need is picked from it.
+//! The body of a model call is read here, once, and only the fields that routing and admission need are parsed. Other kinds
+//! leave their body unread until the caller is authenticated.
 
+mod body;
 pub(crate) mod body_memory;
-pub(super) mod cors;
+pub(super) mod classify;
+mod cors;
 mod encoding;
-pub(super) mod listener;
+mod listener;
 pub(super) mod path;
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
+use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Uri, header};
-use http_body_util::BodyExt;
-use hyper::body::{Body, Incoming as IncomingBody};
-use tollgate_api::endpoint::{Dialect, Endpoint};
+use hyper::body::Incoming as IncomingBody;
+use tollgate_api::endpoint::Endpoint;
 use tollgate_api::error::Malformed;
 use tollgate_api::peek::{Named, Peek};
 use tollgate_crds::{Door, Entrance};
 
-use super::gateway::{Gateway, Limits};
+use super::gateway::Gateway;
 use super::identify;
 use super::refusal::Refusal;
+use super::stream::tunnel::Upgrade;
 use crate::config::Active;
 use crate::telemetry::context::Trail;
-use body_memory::{Held, NoRoom};
+use body_memory::Held;
+use classify::Called;
 use encoding::Encoding;
 
 /// What rules match the model by: set from the body, over whatever the client sent under this name.
@@ -34,12 +38,6 @@ pub(crate) const MODEL_HEADER: HeaderName = HeaderName::from_static("x-ai-eg-mod
 
 /// Names end up in logs, labels and the ledger, which keep them.
 pub(crate) const LONGEST_MODEL: usize = 256;
-/// A body that has not arrived whole by then is given up: a slow client must not hold memory for ever.
-const BODY_TIMEOUT: Duration = Duration::from_mins(1);
-
-/// Memory that is set aside on the word of a client, before the bytes are here.
-const SET_ASIDE: usize = 1024 * 1024;
-
 /// A request as it came off a listener.
 pub(crate) struct Incoming {
     pub(crate) request: Request<IncomingBody>,
@@ -49,244 +47,144 @@ pub(crate) struct Incoming {
     pub(crate) named: Option<Arc<str>>,
 }
 
-/// What a path stands for.
-pub(crate) enum Asked {
-    /// A model request.
-    Model(Called),
-    /// The models list, or one model of it.
-    Models {
-        /// The path may name the dialect; without it the headers do.
-        dialect: Option<Dialect>,
-        one: Option<String>,
-    },
+/// The kinds of request that go to an upstream.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Kind {
+    /// A call to a model API, matched by an AIGatewayRoute.
+    Model(Endpoint),
+    /// Any request that an HTTPRoute matches.
+    Http,
+    /// A request to the endpoint of an MCPRoute.
+    Mcp,
 }
 
-/// What a path says of a model request.
-pub(crate) struct Called {
-    pub(crate) endpoint: Endpoint,
-    /// The model, and whether events are wanted, where the path says so.
-    pub(crate) named: Option<Named>,
-}
-
-impl From<Endpoint> for Called {
-    fn from(endpoint: Endpoint) -> Self {
-        Self { endpoint, named: None }
-    }
-}
-
-/// A whole, well-formed model request.
+/// A request that passed the accept step.
 pub(crate) struct Accepted {
-    pub(crate) endpoint: Endpoint,
+    pub(crate) kind: Kind,
     pub(crate) method: Method,
-    /// As they came, but for what identify takes out and puts in.
+    /// The client's headers. The identify step removes credentials and adds claims.
     pub(crate) headers: HeaderMap,
     pub(crate) uri: Uri,
     pub(crate) host: String,
     pub(crate) source: IpAddr,
     pub(crate) entrance: Entrance,
-    /// The listener that takes it; none: no Gateway serves this host where it came in.
+    /// None if no Gateway serves the host on this port.
     pub(crate) door: Option<Door>,
+    /// The body of a model call. Empty for other kinds.
     pub(crate) body: Bytes,
+    /// The body of other kinds, until a later step takes it.
+    pub(crate) unread_body: Option<Box<UnreadBody>>,
     pub(crate) peek: Peek,
-    /// Given back with the body.
+    /// Accounts for the memory of `body`.
     _held: Held,
 }
 
-/// Reads method and path. Base URLs with and without `/v1` both work: clients append either form to what they are given.
-/// Google's clients append `/v1beta`, or a project in front.
-pub(crate) fn asked<B>(request: &Request<B>) -> Result<Asked, Refusal> {
-    let (method, path) = (request.method(), request.uri().path());
-    let (anthropic, rest) = match path.strip_prefix("/anthropic") {
-        Some(rest) if rest.starts_with('/') => (true, rest),
-        Some(_) | None => (false, path),
-    };
-    let of_one_provider = match path {
-        "/cohere/v2/chat" => Some(Endpoint::CohereChat),
-        "/cohere/v2/rerank" => Some(Endpoint::Rerank),
-        "/typesafe/v1/systemone" => Some(Endpoint::SystemOne),
-        _ => None,
-    };
-    if let Some(endpoint) = of_one_provider {
-        return only((method, path), Method::POST, Asked::Model(endpoint.into()));
-    }
-    let rest = strip_version(rest);
-    let (google, rest) = match strip_google(rest) {
-        Some(rest) => (true, rest),
-        None => (false, strip_version(rest)),
-    };
-    let dialect = if anthropic { Some(Dialect::Anthropic) } else { google.then_some(Dialect::Gemini) };
-    let posted = |endpoint: Endpoint| (Method::POST, Asked::Model(endpoint.into()));
-    let (expected, asked) = match rest {
-        "/chat/completions" if dialect.is_none() => posted(Endpoint::ChatCompletions),
-        "/completions" if dialect.is_none() => posted(Endpoint::Completions),
-        "/embeddings" if dialect.is_none() => posted(Endpoint::Embeddings),
-        "/responses" if dialect.is_none() && is_websocket(request) => return Err(Refusal::NoWebSocket),
-        "/responses" if dialect.is_none() => posted(Endpoint::Responses),
-        "/responses/input_tokens" if dialect.is_none() => posted(Endpoint::InputTokens),
-        "/images/generations" if dialect.is_none() => posted(Endpoint::ImageGenerations),
-        "/tokenize" if dialect.is_none() => posted(Endpoint::Tokenize),
-        "/audio/speech" if dialect.is_none() => posted(Endpoint::Speech),
-        "/audio/transcriptions" if dialect.is_none() => posted(Endpoint::Transcriptions),
-        "/audio/translations" if dialect.is_none() => posted(Endpoint::Translations),
-        "/images/edits" if dialect.is_none() => posted(Endpoint::ImageEdits),
-        "/images/variations" if dialect.is_none() => posted(Endpoint::ImageVariations),
-        "/messages" if !google => posted(Endpoint::Messages),
-        "/messages/count_tokens" if !google => posted(Endpoint::CountTokens),
-        "/models" => (Method::GET, Asked::Models { dialect, one: None }),
-        _ => match rest.strip_prefix("/models/").filter(|one| !one.is_empty()) {
-            Some(one) => match generated(one).filter(|_| !anthropic) {
-                Some(called) => (Method::POST, Asked::Model(called)),
-                None => (Method::GET, Asked::Models { dialect, one: Some(percent_decode(one)) }),
-            },
-            None => {
-                return Err(Refusal::UnknownPath { path: path.to_owned() });
-            }
-        },
-    };
-    only((method, path), expected, asked)
+/// The part of a request that is still on the client's connection.
+pub(crate) struct UnreadBody {
+    pub(crate) body: IncomingBody,
+    /// Set if the client asks to switch protocols, for example to WebSocket.
+    pub(crate) upgrade: Option<Upgrade>,
 }
 
-fn is_websocket<B>(request: &Request<B>) -> bool {
-    let upgrade = request.headers().get(header::UPGRADE);
-    request.method() == Method::GET
-        && upgrade.is_some_and(|to| to.as_bytes().eq_ignore_ascii_case(b"websocket"))
-}
-
-fn only((method, path): (&Method, &str), expected: Method, asked: Asked) -> Result<Asked, Refusal> {
-    if *method == expected || (expected == Method::GET && *method == Method::HEAD) {
-        Ok(asked)
-    } else {
-        Err(Refusal::WrongMethod { got: method.to_string(), path: path.to_owned(), expected })
-    }
-}
-
-/// `{model}:generateContent`, the same streamed, or only counted.
-fn generated(below_models: &str) -> Option<Called> {
-    let (model, verb) = below_models.rsplit_once(':')?;
-    let (endpoint, stream) = match verb {
-        "generateContent" => (Endpoint::GenerateContent, false),
-        "streamGenerateContent" => (Endpoint::GenerateContent, true),
-        "countTokens" => (Endpoint::CountContents, false),
-        _ => return None,
-    };
-    let named = Some(Named { model: percent_decode(model), stream });
-    Some(Called { endpoint, named })
-}
-
-/// What follows a path prefix of Google's: `/v1beta` of the Gemini API, or Vertex AI's version, project and publisher.
-fn strip_google(path: &str) -> Option<&str> {
-    const PUBLISHER: &str = "/publishers/google";
-    if let Some(at) = path.find(PUBLISHER) {
-        return Some(&path[at + PUBLISHER.len()..]);
-    }
-    ["/v1beta1", "/v1beta"].iter().find_map(|version| path.strip_prefix(version))
-}
-
-/// What a body is read by.
+/// The node, the configuration and the listener that serve a request.
+#[derive(Clone, Copy)]
 pub(crate) struct Reading<'a> {
-    pub(crate) gateway: &'a Gateway,
-    pub(crate) config: &'a Active,
+    pub(crate) gateway: &'a Arc<Gateway>,
+    pub(crate) config: &'a Arc<Active>,
     pub(crate) door: Option<Door>,
 }
 
-/// Reads the body, up to the limit, and peeks into it. Of one that comes in pieces, nothing is kept for strangers.
+/// Takes the request apart, and reads and inspects the body of a model call.
 pub(crate) async fn read(
     incoming: Incoming,
-    called: Called,
-    Reading { gateway, config, door }: Reading<'_>,
+    Called { kind, named }: Called,
+    reading: Reading<'_>,
     trail: &mut Trail,
 ) -> Result<Accepted, Refusal> {
-    let limits = &gateway.limits;
     let (mut head, body) = incoming.request.into_parts();
-    let encoding = Encoding::take(&mut head.headers)?;
-    let host = host(&head);
-    let most = limits.body_bytes(door.and_then(|door| config.snapshot.listeners[door].body_bytes));
-    let mut arriving = Arriving { body, held: limits.body_memory.hold() };
-    let may_enter = async || {
-        identify::may_enter(&gateway.key_sets, config, door, (&head.headers, &head.uri)).await.map(|_| ())
-    };
-    let collected = tokio::time::timeout(BODY_TIMEOUT, arriving.collect(most, may_enter)).await;
-    let body = collected.map_err(|_| Refusal::BodyTimeout { timeout: BODY_TIMEOUT })??;
-    let (body, memory) = match encoding {
-        Encoding::Identity => (body, arriving.held),
-        Encoding::Gzip => {
-            // A small body can expand to the limit: only authenticated callers may cause that work.
-            identify::may_enter(&gateway.key_sets, config, door, (&head.headers, &head.uri)).await?;
-            encoding::gunzip(body, most, limits.body_memory.hold()).await?
-        }
-    };
-    trail.request_bytes = body.len();
-
-    let peek = if let Some(named) = &called.named {
-        let as_list = named.stream && !asks_events(&head.uri);
-        tollgate_api::peek::peek_named(named, &body).map(|peek| Peek { as_list, ..peek })
+    let (body, memory, peek, unread_body) = if let Kind::Model(endpoint) = kind {
+        trail.operation = endpoint.operation();
+        let (body, memory) = read_model_body(reading, &mut head, body).await?;
+        trail.request_bytes = body.len();
+        let peek = peek(endpoint, named.as_ref(), &head, &body)?;
+        trail.original_model.clone_from(&peek.model);
+        trail.streamed = peek.stream;
+        set_model(&mut head.headers, &peek.model)?;
+        (body, memory, peek, None)
     } else {
-        let content_type = head.headers.get(header::CONTENT_TYPE);
-        let content_type = content_type.and_then(|value| value.to_str().ok()).unwrap_or_default();
-        tollgate_api::peek::peek_sent(called.endpoint, content_type, &body)
+        let unread = Box::new(UnreadBody { body, upgrade: Upgrade::asked(&mut head) });
+        (Bytes::new(), reading.gateway.limits.body_memory.hold(), Peek::default(), Some(unread))
     };
-    let peek = peek.map_err(Refusal::Malformed)?;
-    if peek.model.len() > LONGEST_MODEL {
-        let message = format!("`model` has {} bytes, at most {LONGEST_MODEL} are taken", peek.model.len());
-        return Err(Refusal::Malformed(Malformed::at("model", message)));
-    }
-    trail.original_model.clone_from(&peek.model);
-    trail.streamed = peek.stream;
-    set_model(&mut head.headers, &peek.model)?;
     Ok(Accepted {
-        endpoint: called.endpoint,
+        kind,
+        host: host_of(&head.uri, &head.headers),
         method: head.method,
         headers: head.headers,
         uri: head.uri,
-        host,
         source: incoming.peer.ip(),
         entrance: incoming.entrance,
-        door,
+        door: reading.door,
         body,
+        unread_body,
         peek,
         _held: memory,
     })
 }
 
-/// A request that is passed on as it is: nothing is known of a model, and no token is counted.
-pub(crate) fn passed(
-    head: http::request::Parts,
-    (peer, entrance, door): (SocketAddr, Entrance, Option<Door>),
-    limits: &Limits,
-) -> Accepted {
-    Accepted {
-        endpoint: Endpoint::Tokenize,
-        method: head.method.clone(),
-        host: host(&head),
-        headers: head.headers,
-        uri: head.uri,
-        source: peer.ip(),
-        entrance,
-        door,
-        body: Bytes::new(),
-        peek: Peek::default(),
-        _held: limits.body_memory.hold(),
+impl UnreadBody {
+    /// Reads the body of an authenticated request, up to the listener's limit.
+    pub(crate) async fn read(
+        self,
+        gateway: &Gateway,
+        config: &Active,
+        door: Option<Door>,
+    ) -> Result<(Bytes, Held), Refusal> {
+        body::read(self.body, &gateway.limits, max_body_bytes(gateway, config, door), async || Ok(())).await
     }
 }
 
-/// Reads the body of a request that is passed on, up to the limit. It counts for as long as what comes with it is kept.
-pub(crate) async fn whole(
+async fn read_model_body(
+    Reading { gateway, config, door }: Reading<'_>,
+    head: &mut Parts,
     body: IncomingBody,
-    limits: &Limits,
-    most: usize,
 ) -> Result<(Bytes, Held), Refusal> {
-    let mut arriving = Arriving { body, held: limits.body_memory.hold() };
-    let collected = tokio::time::timeout(BODY_TIMEOUT, arriving.collect(most, async || Ok(()))).await;
-    let body = collected.map_err(|_| Refusal::BodyTimeout { timeout: BODY_TIMEOUT })??;
-    Ok((body, arriving.held))
+    let encoding = Encoding::take(&mut head.headers)?;
+    let (limits, max_bytes) = (&gateway.limits, max_body_bytes(gateway, config, door));
+    let request = (&head.headers, &head.uri);
+    let authenticate = async || identify::may_enter(&gateway.key_sets, config, door, request).await.map(drop);
+    let (body, memory) = body::read(body, limits, max_bytes, authenticate).await?;
+    match encoding {
+        Encoding::Identity => Ok((body, memory)),
+        Encoding::Gzip => {
+            // A small body can expand to the limit: only authenticated callers may cause that work.
+            identify::may_enter(&gateway.key_sets, config, door, request).await?;
+            encoding::gunzip(body, max_bytes, limits.body_memory.hold()).await
+        }
+    }
+}
+
+fn max_body_bytes(gateway: &Gateway, config: &Active, door: Option<Door>) -> usize {
+    gateway.limits.body_bytes(door.and_then(|door| config.snapshot.listeners[door].body_bytes))
+}
+
+fn peek(endpoint: Endpoint, named: Option<&Named>, head: &Parts, body: &Bytes) -> Result<Peek, Refusal> {
+    let peek = if let Some(named) = named {
+        let as_list = named.stream && !asks_events(&head.uri);
+        tollgate_api::peek::peek_named(named, body).map(|peek| Peek { as_list, ..peek })
+    } else {
+        let content_type = head.headers.get(header::CONTENT_TYPE);
+        let content_type = content_type.and_then(|value| value.to_str().ok()).unwrap_or_default();
+        tollgate_api::peek::peek_sent(endpoint, content_type, body)
+    };
+    let peek = peek.map_err(Refusal::Malformed)?;
+    if peek.model.len() > LONGEST_MODEL {
+        let message = format!("`model` has {} bytes; the limit is {LONGEST_MODEL}", peek.model.len());
+        return Err(Refusal::Malformed(Malformed::at("model", message)));
+    }
+    Ok(peek)
 }
 
 /// The host that the client addressed, without its port, in lower case.
-pub(crate) fn host(head: &http::request::Parts) -> String {
-    host_of(&head.uri, &head.headers)
-}
-
-/// The same of a request that is not taken apart.
 pub(crate) fn host_of(uri: &Uri, headers: &HeaderMap) -> String {
     let named = uri.authority().map(http::uri::Authority::as_str);
     let named = named.or_else(|| headers.get(header::HOST)?.to_str().ok()).unwrap_or_default();
@@ -297,48 +195,9 @@ pub(crate) fn host_of(uri: &Uri, headers: &HeaderMap) -> String {
     without_port.to_ascii_lowercase()
 }
 
-/// The dialect to answer in, also when nothing could be made of the path.
-pub(crate) fn dialect(asked: &Result<Asked, Refusal>, headers: &HeaderMap) -> Dialect {
-    match asked {
-        Ok(Asked::Model(called)) => called.endpoint.dialect(),
-        Ok(Asked::Models { dialect: Some(dialect), .. }) => *dialect,
-        // The dialects list models under one path; only Anthropic's and Google's clients send these headers.
-        Ok(Asked::Models { dialect: None, .. }) | Err(_) => {
-            if headers.contains_key("anthropic-version") {
-                Dialect::Anthropic
-            } else if headers.contains_key("x-goog-api-key") || headers.contains_key("x-goog-api-client") {
-                Dialect::Gemini
-            } else {
-                Dialect::OpenAi
-            }
-        }
-    }
-}
-
 /// Without it Google's API sends a stream as one long list.
 fn asks_events(uri: &Uri) -> bool {
     uri.query().unwrap_or_default().split('&').any(|pair| pair == "alt=sse")
-}
-
-fn strip_version(path: &str) -> &str {
-    match path.strip_prefix("/v1") {
-        Some(rest) if rest.starts_with('/') => rest,
-        Some(_) | None => path,
-    }
-}
-
-fn percent_decode(text: &str) -> String {
-    let bytes = text.as_bytes();
-    let mut decoded = Vec::with_capacity(bytes.len());
-    let mut at = 0;
-    while at < bytes.len() {
-        let escaped = (bytes[at] == b'%')
-            .then(|| text.get(at + 1..at + 3).and_then(|hex| u8::from_str_radix(hex, 16).ok()))
-            .flatten();
-        decoded.push(escaped.unwrap_or(bytes[at]));
-        at += if escaped.is_some() { 3 } else { 1 };
-    }
-    String::from_utf8_lossy(&decoded).into_owned()
 }
 
 /// A model name that no header can hold can match no rule either.
@@ -347,60 +206,4 @@ fn set_model(headers: &mut HeaderMap, model: &str) -> Result<(), Refusal> {
         .map_err(|_| Refusal::UnknownModel { model: model.escape_default().to_string() })?;
     headers.insert(MODEL_HEADER, value);
     Ok(())
-}
-
-/// A body on its way in.
-struct Arriving {
-    body: IncomingBody,
-    held: Held,
-}
-
-impl Arriving {
-    /// Collects the body; the usual one, which came in a single piece, is not copied. Others are asked for what makes them
-    /// welcome before more is taken.
-    async fn collect(
-        &mut self,
-        limit: usize,
-        is_welcome: impl AsyncFnOnce() -> Result<(), Refusal>,
-    ) -> Result<Bytes, Refusal> {
-        let announced = usize::try_from(self.body.size_hint().lower()).unwrap_or(usize::MAX);
-        if announced > limit {
-            return Err(Refusal::TooLarge { limit });
-        }
-        let Some(first) = self.next().await? else {
-            return Ok(Bytes::new());
-        };
-        if !self.body.is_end_stream() {
-            is_welcome().await?;
-        }
-        let Some(second) = self.next().await? else {
-            return if first.len() > limit { Err(Refusal::TooLarge { limit }) } else { Ok(first) };
-        };
-
-        let mut whole = BytesMut::with_capacity(announced.min(SET_ASIDE).max(first.len() + second.len()));
-        whole.extend_from_slice(&first);
-        let mut next = Some(second);
-        while let Some(piece) = next {
-            if whole.len() + piece.len() > limit {
-                return Err(Refusal::TooLarge { limit });
-            }
-            whole.extend_from_slice(&piece);
-            next = self.next().await?;
-        }
-        Ok(whole.freeze())
-    }
-
-    async fn next(&mut self) -> Result<Option<Bytes>, Refusal> {
-        if self.body.is_end_stream() {
-            return Ok(None);
-        }
-        while let Some(frame) = self.body.frame().await {
-            let frame = frame.map_err(|error| Refusal::BrokenBody { reason: error.to_string() })?;
-            if let Ok(data) = frame.into_data() {
-                self.held.grow(data.len()).map_err(|NoRoom { limit }| Refusal::NoRoom { limit })?;
-                return Ok(Some(data));
-            }
-        }
-        Ok(None)
-    }
 }

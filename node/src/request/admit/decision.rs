@@ -1,124 +1,198 @@
-//! How long an answer may be that is paid for before it is there: what to ask budgets for, in which order.
+//! The reservation decision: how many output tokens to reserve for a request, and how to keep the response within them.
 //!
-//! | | asked for first | then |
-//! | --- | --- | --- |
-//! | it can be ended on its way | what nine of ten such answers take; more as it grows | what half of them take; at last all that there is, and the upstream is told so |
-//! | it can't | a share of what is left | less, as that is refused; the upstream is told how long it may be |
+//! | budgets | response | first try | then |
+//! | --- | --- | --- | --- |
+//! | ample | any | the max length | |
+//! | scarce | can be stopped | the p90 length, extended while it streams | the median; finally all that is left, as a cap |
+//! | scarce | cannot be stopped | a share of what is left, as a cap | the p90 length, then the median |
 //!
-//! Less is asked for only once more is not to be had in this window: what others merely hold is waited for, since a short hold
-//! ends in half an answer.
+//! The caller tries a shorter length only if the longer one is unavailable for the rest of the window. It waits for quota
+//! that other requests have merely reserved, because a short reservation truncates the response.
 
 use std::ops::RangeInclusive;
 
-use smallvec::SmallVec;
+use smallvec::{SmallVec, smallvec};
+use tollgate_ratelimit::answer::{Course, is_plenty};
+use tollgate_ratelimit::unit::Amount;
 
-/// How an answer is kept within what is held for it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Way {
-    /// It can't get longer than what is held, or no budget asks how long it gets.
-    Whole,
-    /// More is held as it grows, and it is ended where there is no more.
-    Growing,
-    /// The upstream is told how long it may be.
-    Capped,
-}
+/// The p90 and median lengths assumed for an unknown model. They are small so that a small budget serves several requests at
+/// once; reservations grow as needed.
+const DEFAULT_LENGTHS: [u64; 2] = [64, 32];
+/// The Responses API rejects a lower cap, and a shorter response is useless.
+const MIN_CAP: u64 = 16;
+/// A capped response gets this fraction of the remaining budget, which leaves some for other requests.
+const SHARE: u64 = 8;
+/// The same when no other request is using the budget.
+const SHARE_ALONE: u64 = 2;
+/// While lengths are unknown, no cap is lower than this fraction of the remaining budget.
+const MIN_SHARE: u64 = 16;
 
-/// One length to ask for, in output tokens of one answer.
+/// One amount for each budget that covers the request.
+pub(super) type Amounts = SmallVec<[Amount; 8]>;
+/// Reservations to try, longest first.
+pub(super) type Tries = SmallVec<[Try; 3]>;
+
+/// A reservation to try.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Try {
+    /// Output tokens of one response.
     pub(super) length: u64,
     pub(super) way: Way,
 }
 
-/// Before answers of a model were seen. Too little for many, which soon hold more; so a small budget serves several at once.
-const UNSEEN: [u64; 2] = [64, 32];
-/// The Responses API refuses a lower cap, and fewer tokens answer nothing.
-const LEAST: u64 = 16;
-/// An answer that has to be capped gets this part of what is left, so that some others find something;
-const SHARE: u64 = 8;
-/// and this one where nobody else is there.
-const SHARE_ALONE: u64 = 2;
+/// How a response is kept within its reservation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Way {
+    /// It cannot be longer, or no budget limits its length.
+    Whole,
+    /// The reservation grows while it streams. It is truncated when the budget runs out.
+    Growing,
+    /// The upstream receives the length as its output cap.
+    Capped,
+}
 
-/// Before answers were seen, nobody is told to keep shorter than this part of what is left.
-const CROWD: u64 = 16;
-
-/// What is known when an answer's length has to be chosen.
-pub(super) struct Choice<'a> {
-    /// The longest that it can get.
+/// What a request may use.
+pub(super) struct Demand {
+    /// The max length of the response, in tokens.
     pub(super) longest: u64,
-    /// What nine of ten answers take, and what half of them do, if enough were seen.
+    pub(super) is_streamed: bool,
+    pub(super) limits: Limited,
+    /// None until the input has been counted.
+    pub(super) history: Option<History>,
+}
+
+/// What the enforced budgets limit. Each level includes those before it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Limited {
+    Requests,
+    Input,
+    Output,
+}
+
+/// What earlier and concurrent requests say about this one.
+#[derive(Clone, Copy)]
+pub(super) struct History {
+    /// The p90 and median response lengths, once enough responses were seen.
     pub(super) usual: [Option<u64>; 2],
-    /// What a provider writes until it hears that it should not.
+    /// Tokens that the provider generates before it reacts to a disconnect.
     pub(super) ahead: u64,
-    /// Whether a length takes at most this part of what is left, when others who come at the same time are thought of.
-    pub(super) fits: &'a dyn Fn(u64, u64) -> bool,
-    /// Whether there is as much at all.
-    pub(super) is_there: &'a dyn Fn(u64) -> bool,
-    /// Whether nobody else holds anything.
+    /// Whether the upstream streams, so that the gateway can stop the response.
+    pub(super) can_be_ended: bool,
+    /// Whether no other request has reserved or is waiting for the same budgets.
     pub(super) is_alone: bool,
 }
 
-impl Choice<'_> {
-    /// For an answer that can be ended.
-    pub(super) fn growing(&self) -> SmallVec<[Try; 3]> {
-        let [most, half] = self.usual_lengths();
-        let mut tries = self.tries([most + self.ahead, half + self.ahead], Way::Growing);
-        // The end of the budget: all that there is, if half of such answers need no more, or if nobody knows. What other nodes
-        // hold is not seen here, so the least is asked for in any case: only its refusal is final.
-        let least = self.usual[1].unwrap_or(0).max(LEAST);
-        let there = most_there(least..=half + self.ahead, self.is_there);
-        if tries.iter().all(|one| one.length > there) {
-            tries.push(Try { length: there, way: Way::Capped });
-        }
-        tries
-    }
+/// The budgets that cover a request, by index. These are functions because an ample budget needs few of the values.
+pub(super) struct Budgets<'a> {
+    /// What the request costs each budget with a response of this length.
+    pub(super) cost: &'a dyn Fn(u64) -> Amounts,
+    /// None for a shadow budget, which never refuses.
+    pub(super) balance: &'a dyn Fn(usize, Balance) -> Option<Amount>,
+    /// Whether the budget reserves tokens or money, not just one unit per request.
+    pub(super) counts_usage: &'a dyn Fn(usize) -> bool,
+}
 
-    /// For one that can't.
-    pub(super) fn capped(&self) -> SmallVec<[Try; 3]> {
-        let share = if self.is_alone { SHARE_ALONE } else { SHARE };
-        let mut fair = self.longest;
-        let has_all = self.is_alone && (self.fits)(fair, 1);
-        while !has_all && fair > LEAST && !(self.fits)(fair, share) {
-            fair = (fair / 2).max(LEAST);
-        }
-        if let [Some(most), Some(half)] = self.usual {
-            return self.tries([fair.max(most), most.max(LEAST), half.max(LEAST)], Way::Capped);
-        }
-        // The first answers tell how long they get, and whether they can be ended: that is waited for.
-        let least = if self.is_alone {
-            most_there(LEAST..=UNSEEN[0] + 1, self.is_there)
-        } else {
-            UNSEEN[0].max(most_there(LEAST..=self.longest, self.is_there) / CROWD)
-        };
-        self.tries([fair.max(least)], Way::Capped)
-    }
+/// Ways to measure what a budget has left.
+#[derive(Clone, Copy)]
+pub(super) enum Balance {
+    /// Unspent in this node's leases.
+    Leased,
+    /// This node's share of what remains after the waiting requests.
+    Spare,
+    /// All that this node could get.
+    Remaining,
+}
 
-    fn usual_lengths(&self) -> [u64; 2] {
-        let [most, half] = self.usual;
-        [most.unwrap_or(UNSEEN[0]), half.unwrap_or(UNSEEN[1])]
-    }
-
-    /// Falling, each once.
-    fn tries<const N: usize>(&self, lengths: [u64; N], way: Way) -> SmallVec<[Try; 3]> {
-        let mut lengths = lengths.map(|length| length.min(self.longest));
-        lengths.sort_unstable_by(|one, other| other.cmp(one));
-        let mut tries: SmallVec<[Try; 3]> = lengths
-            .into_iter()
-            .map(|length| Try { length, way: if length == self.longest { Way::Whole } else { way } })
-            .collect();
-        tries.dedup();
-        tries
+/// Decides what to reserve. An empty result means: count the input and decide again.
+pub(super) fn decide(demand: &Demand, budgets: &Budgets<'_>) -> Tries {
+    let longest = demand.longest;
+    match (demand.limits, demand.history) {
+        (Limited::Input | Limited::Output, None) if !budgets.are_ample(demand) => Tries::new(),
+        (Limited::Output, Some(history)) if history.can_be_ended => growing(longest, &history, budgets),
+        (Limited::Output, Some(history)) => capped(longest, &history, budgets),
+        (Limited::Requests | Limited::Input | Limited::Output, _) => {
+            smallvec![Try { length: longest, way: Way::Whole }]
+        }
     }
 }
 
-/// The longest of these that there is as much for, without the last; the shortest if there is not.
-pub(super) fn most_there(lengths: RangeInclusive<u64>, is_there: impl Fn(u64) -> bool) -> u64 {
-    let (mut there, mut not_there) = (*lengths.start(), *lengths.end());
-    while there + 1 < not_there {
-        let middle = u64::midpoint(there, not_there);
-        if is_there(middle) { there = middle } else { not_there = middle }
+fn growing(longest: u64, history: &History, budgets: &Budgets<'_>) -> Tries {
+    let [p90, median] = [0, 1].map(|at| history.usual[at].unwrap_or(DEFAULT_LENGTHS[at]) + history.ahead);
+    let mut tries = descending([p90, median], longest, Way::Growing);
+    // The last try takes all that is left, but no less than the median. It is made even if that seems unaffordable: other
+    // nodes' leases are not visible here, so only the leader's refusal is final.
+    let min = history.usual[1].unwrap_or(0).max(MIN_CAP);
+    let affordable = most_there(min..=median, |length| budgets.can_afford(length));
+    if tries.iter().all(|longer| longer.length > affordable) {
+        tries.push(Try { length: affordable, way: Way::Capped });
     }
-    there
+    tries
+}
+
+fn capped(longest: u64, history: &History, budgets: &Budgets<'_>) -> Tries {
+    let share = if history.is_alone { SHARE_ALONE } else { SHARE };
+    let mut fair = longest;
+    let takes_all = history.is_alone && budgets.fits_share(fair, 1);
+    while !takes_all && fair > MIN_CAP && !budgets.fits_share(fair, share) {
+        fair = (fair / 2).max(MIN_CAP);
+    }
+    if let [Some(p90), Some(median)] = history.usual {
+        return descending([fair.max(p90), p90.max(MIN_CAP), median.max(MIN_CAP)], longest, Way::Capped);
+    }
+    // Lengths are unknown. Waiting for the first responses to show them is better than a very low cap.
+    let can_afford = |length| budgets.can_afford(length);
+    let min = if history.is_alone {
+        most_there(MIN_CAP..=DEFAULT_LENGTHS[0] + 1, can_afford)
+    } else {
+        DEFAULT_LENGTHS[0].max(most_there(MIN_CAP..=longest, can_afford) / MIN_SHARE)
+    };
+    descending([fair.max(min)], longest, Way::Capped)
+}
+
+fn descending<const N: usize>(lengths: [u64; N], longest: u64, way: Way) -> Tries {
+    let mut lengths = lengths.map(|length| length.min(longest));
+    lengths.sort_unstable_by(|one, other| other.cmp(one));
+    let to_try = |length| Try { length, way: if length == longest { Way::Whole } else { way } };
+    let mut tries: Tries = lengths.into_iter().map(to_try).collect();
+    tries.dedup();
+    tries
+}
+
+impl Budgets<'_> {
+    /// Whether every budget has far more than the request's max cost.
+    fn are_ample(&self, demand: &Demand) -> bool {
+        let flows = demand.is_streamed || demand.limits != Limited::Output;
+        let course = if flows { Course::Flowing } else { Course::AtOnce };
+        (self.cost)(demand.longest).into_iter().enumerate().all(|(index, cost)| {
+            let is_ample =
+                |balance| (self.balance)(index, balance).is_none_or(|left| is_plenty(cost, left, course));
+            !(self.counts_usage)(index) || is_ample(Balance::Leased) || is_ample(Balance::Spare)
+        })
+    }
+
+    /// Whether the output costs at most `1 / share` of what is spare after paying for the input.
+    fn fits_share(&self, length: u64, share: u64) -> bool {
+        let costs = (self.cost)(0).into_iter().zip((self.cost)(length));
+        costs.enumerate().all(|(index, (input, total))| {
+            let fits = |spare: Amount| total.saturating_sub(input) <= spare.saturating_sub(input) / share;
+            (self.balance)(index, Balance::Spare).is_none_or(fits)
+        })
+    }
+
+    fn can_afford(&self, length: u64) -> bool {
+        let mut costs = (self.cost)(length).into_iter().enumerate();
+        costs.all(|(index, cost)| (self.balance)(index, Balance::Remaining).is_none_or(|left| cost <= left))
+    }
+}
+
+/// Binary search for the longest affordable length, excluding the end of the range. Returns the start if none is.
+pub(super) fn most_there(lengths: RangeInclusive<u64>, can_afford: impl Fn(u64) -> bool) -> u64 {
+    let (mut low, mut high) = (*lengths.start(), *lengths.end());
+    while low + 1 < high {
+        let middle = u64::midpoint(low, high);
+        if can_afford(middle) { low = middle } else { high = middle }
+    }
+    low
 }
 
 #[cfg(test)]
@@ -126,39 +200,64 @@ mod tests {
     use super::Way::{Capped, Growing, Whole};
     use super::*;
 
-    fn tried(tries: &[Try]) -> Vec<(u64, Way)> {
-        tries.iter().map(|one| (one.length, one.way)).collect()
+    /// Decides for one token budget. `left` is None for a shadow budget.
+    fn decided(demand: &Demand, input: u64, left: Option<u64>) -> Vec<(u64, Way)> {
+        let budgets = Budgets {
+            cost: &|length| smallvec![input + length],
+            balance: &|_, balance| left.map(|left| if matches!(balance, Balance::Leased) { 0 } else { left }),
+            counts_usage: &|_| true,
+        };
+        decide(demand, &budgets).iter().map(|one| (one.length, one.way)).collect()
     }
 
-    /// The longest, what is usual, what is left, whether somebody else is there; what is asked for where it can be ended, and
-    /// where not.
+    #[test]
+    fn input_is_counted_only_when_a_budget_is_scarce() {
+        let (whole, count) = (&[(1_000, Whole)][..], &[][..]);
+        #[rustfmt::skip]
+        let rows = [
+            // limits           input      left             expected  why
+            (Limited::Output,   500,       Some(1_000_000), whole,    "ample"),
+            (Limited::Output,   500,       Some(1_600),     count,    "affordable, but it would starve others"),
+            (Limited::Output,   2_000_000, Some(1_000_000), count,    "the body has far more bytes than tokens"),
+            (Limited::Input,    500,       Some(100),       count,    "an input limit needs the count too"),
+            (Limited::Requests, 500,       Some(0),         whole,    "a count changes nothing for a request limit"),
+            (Limited::Output,   500,       None,            whole,    "a shadow budget never binds"),
+        ];
+        for (limits, input, left, expected, why) in rows {
+            let demand = Demand { longest: 1_000, is_streamed: false, limits, history: None };
+            assert_eq!(decided(&demand, input, left), expected, "{why}");
+        }
+    }
+
+    /// Max length, usual lengths, remaining budget, whether others compete; the tries if the response can be stopped, and
+    /// if it cannot.
     type Case<'a> = (u64, [Option<u64>; 2], u64, bool, &'a [(u64, Way)], &'a [(u64, Way)], &'a str);
 
     #[test]
-    fn less_is_asked_for_as_more_is_refused() {
+    fn a_scarce_budget_gets_descending_tries() {
         let usual = [Some(400), Some(100)];
         #[rustfmt::skip]
         let rows: [Case<'_>; 12] = [
-            (64_000, usual,        50_000,  false, &[(410, Growing), (110, Growing), (109, Capped)], &[(16_000, Capped), (400, Capped), (100, Capped)], "alone it gets half"),
-            (64_000, usual,        100_000, true,  &[(410, Growing), (110, Growing), (109, Capped)], &[(8_000, Capped), (400, Capped), (100, Capped)],  "others want some, too"),
-            (64_000, [None, None], 100_000, true,  &[(74, Growing), (42, Growing), (41, Capped)], &[(8_000, Capped)],  "nobody knows yet"),
-            (200,    usual,        100_000, true,  &[(200, Whole), (110, Growing), (109, Capped)],   &[(200, Whole), (100, Capped)],                    "no more than was asked for"),
-            (64_000, usual,        800,     true,  &[(410, Growing), (110, Growing), (109, Capped)], &[(400, Capped), (100, Capped)],                   "nearly nothing is left"),
-            (64_000, usual,        105,     true,  &[(410, Growing), (110, Growing), (105, Capped)], &[(400, Capped), (100, Capped)],                   "the last of it"),
-            (64_000, usual,        50,      true,  &[(410, Growing), (110, Growing), (100, Capped)], &[(400, Capped), (100, Capped)],                   "other nodes may have as much"),
+            (64_000, usual,        50_000,  false, &[(410, Growing), (110, Growing), (109, Capped)], &[(16_000, Capped), (400, Capped), (100, Capped)], "alone it gets up to half"),
+            (64_000, usual,        100_000, true,  &[(410, Growing), (110, Growing), (109, Capped)], &[(8_000, Capped), (400, Capped), (100, Capped)],  "others compete"),
+            (64_000, [None, None], 100_000, true,  &[(74, Growing), (42, Growing), (41, Capped)],    &[(8_000, Capped)],                                "unknown lengths"),
+            (200,    usual,        100_000, true,  &[(200, Whole), (110, Growing), (109, Capped)],   &[(200, Whole), (100, Capped)],                    "never above the client's cap"),
+            (64_000, usual,        800,     true,  &[(410, Growing), (110, Growing), (109, Capped)], &[(400, Capped), (100, Capped)],                   "little is left"),
+            (64_000, usual,        105,     true,  &[(410, Growing), (110, Growing), (105, Capped)], &[(400, Capped), (100, Capped)],                   "the last of the budget"),
+            (64_000, usual,        50,      true,  &[(410, Growing), (110, Growing), (100, Capped)], &[(400, Capped), (100, Capped)],                   "other nodes may have enough"),
             (64_000, [None, None], 30,      true,  &[(74, Growing), (42, Growing), (30, Capped)],    &[(64, Capped)],                                   "it may be enough"),
-            (64_000, [None, None], 50,      false, &[(74, Growing), (42, Growing), (41, Capped)],    &[(50, Capped)],                                   "nor will anybody else come"),
+            (64_000, [None, None], 50,      false, &[(74, Growing), (42, Growing), (41, Capped)],    &[(50, Capped)],                                   "no other response will show the lengths"),
             (64_000, [None, None], 400,     true,  &[(74, Growing), (42, Growing), (41, Capped)],    &[(64, Capped)],                                   "a small budget for many"),
-            (500,    usual,        800,     false, &[(410, Growing), (110, Growing), (109, Capped)], &[(500, Whole), (400, Capped), (100, Capped)],    "alone it gets all that it asks for"),
-            (5,      usual,        800,     true,  &[(5, Whole)],                     &[(5, Whole)],                                     "a short one is asked for whole"),
+            (500,    usual,        800,     false, &[(410, Growing), (110, Growing), (109, Capped)], &[(500, Whole), (400, Capped), (100, Capped)],     "alone it gets its full cap"),
+            (5,      usual,        800,     true,  &[(5, Whole)],                                    &[(5, Whole)],                                     "a short response is reserved in full"),
         ];
-        for (longest, usual, left, has_others, growing, capped, why) in rows {
-            let fits = |length: u64, share: u64| length <= left / share;
-            let is_there = |length: u64| length <= left;
-            let choice =
-                Choice { longest, usual, ahead: 10, fits: &fits, is_there: &is_there, is_alone: !has_others };
-            assert_eq!(tried(&choice.growing()), growing, "{why}");
-            assert_eq!(tried(&choice.capped()), capped, "{why}");
+        for (longest, usual, left, has_others, if_stoppable, otherwise, why) in rows {
+            for (can_be_ended, expected) in [(true, if_stoppable), (false, otherwise)] {
+                let history = Some(History { usual, ahead: 10, can_be_ended, is_alone: !has_others });
+                let demand = Demand { longest, is_streamed: can_be_ended, limits: Limited::Output, history };
+                assert_eq!(decided(&demand, 0, Some(left)), expected, "{why}");
+                assert_eq!(decided(&demand, 7_000, Some(left + 7_000)), expected, "after the input: {why}");
+            }
         }
     }
 }

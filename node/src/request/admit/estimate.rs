@@ -5,34 +5,33 @@ use std::borrow::Cow;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use smallvec::{SmallVec, smallvec};
 use tollgate_api::bound::{self, Bound};
+use tollgate_api::endpoint::Endpoint;
 use tollgate_api::exchange::{self, Target};
 use tollgate_api::limits;
 use tollgate_api::searches::Searches;
 use tollgate_cluster::wallet::Reservation;
 use tollgate_crds::{KeptBudget, Price, RequestFacts};
 use tollgate_ratelimit::Usage;
-use tollgate_ratelimit::answer::{Course, is_plenty, meanwhile};
-use tollgate_ratelimit::unit::Amount;
+use tollgate_ratelimit::answer::meanwhile;
 use tollgate_runtime::clock;
 use tollgate_upstream::Streams;
 
 use super::bill::{self, Bill, NoAmount};
-use super::decision::{Choice, Try, Way, most_there};
+use super::decision::{
+    self, Amounts, Balance, Budgets, Demand, History, Limited, Tries, Try, Way, most_there,
+};
 use super::grow::Growing;
 use super::held::Held;
 use crate::quota::{self, Account, NoAllotment, Share};
-use crate::request::accept::Accepted;
+use crate::request::accept::{Accepted, Kind};
 use crate::request::gateway::Gateway;
 use crate::request::meter;
 use crate::request::refusal::Refusal;
 use crate::request::refusal::unpaid::Unpaid;
-use crate::request::route::Plan;
+use crate::request::route::{Plan, Routed};
 use crate::request::translate::{self, Manner};
 
-/// More budgets than most requests have; past it, memory is allocated.
-const FEW: usize = 8;
 /// Longer bodies are counted where no other request waits for it.
 const SHORT_BODY: usize = 16 * 1024;
 static HAS_COUNTED: AtomicBool = AtomicBool::new(false);
@@ -49,12 +48,8 @@ const UNSEEN_SEARCHES: u64 = 1;
 const FOUND_TOKENS: u64 = 8_000;
 
 /// What pays for the request at a candidate, now.
-pub(super) fn account(
-    gateway: &Gateway,
-    plan: &Plan,
-    accepted: &Accepted,
-    candidate: usize,
-) -> Result<Arc<Account>, Refusal> {
+pub(super) fn account(routed: Routed<'_>, candidate: usize) -> Result<Arc<Account>, Refusal> {
+    let Routed { gateway, plan, accepted } = routed;
     let facts = RequestFacts {
         consumer: plan.caller.consumer.known(),
         api_key: plan.caller.api_key.as_deref(),
@@ -87,7 +82,16 @@ fn found(searches: Searches) -> u64 {
     searches.web.saturating_add(searches.files).saturating_mul(FOUND_TOKENS)
 }
 
-/// See the file's purpose.
+/// How well the size of the input is known.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Stage {
+    /// Bounded by the size of the body, which is cheap.
+    UpperBound,
+    /// Counted with a tokenizer, where that is possible.
+    Counted,
+}
+
+/// The most that a request can cost at one backend.
 pub(super) struct Weight<'a> {
     gateway: &'a Gateway,
     plan: &'a Plan,
@@ -111,19 +115,16 @@ pub(super) struct Weight<'a> {
 }
 
 impl<'a> Weight<'a> {
-    pub(super) fn new(
-        gateway: &'a Gateway,
-        plan: &'a Plan,
-        accepted: &'a Accepted,
-        candidate: usize,
-    ) -> Result<Self, Refusal> {
-        let account = account(gateway, plan, accepted, candidate)?;
-        // The bytes of files say nothing of tokens.
-        let bound = if !account.shares.is_empty() || accepted.peek.form.is_some() {
-            bound::bound_peeked(accepted.endpoint, &accepted.peek, &accepted.body)
-        } else {
-            let bytes = u64::try_from(accepted.body.len()).unwrap_or(u64::MAX);
-            Bound::of_input(bytes)
+    pub(super) fn new(routed: Routed<'a>, candidate: usize) -> Result<Self, Refusal> {
+        let Routed { gateway, plan, accepted } = routed;
+        let account = account(routed, candidate)?;
+        let bound = match accepted.kind {
+            // An upload is always measured: the size of a file says nothing about its tokens.
+            Kind::Model(endpoint) if !account.shares.is_empty() || accepted.peek.form.is_some() => {
+                bound::bound_peeked(endpoint, &accepted.peek, &accepted.body)
+            }
+            Kind::Model(_) => Bound::of_input(u64::try_from(accepted.body.len()).unwrap_or(u64::MAX)),
+            Kind::Http | Kind::Mcp => Bound::of_input(0),
         };
         let mut weight = Self {
             gateway,
@@ -177,18 +178,24 @@ impl<'a> Weight<'a> {
         translate::target(candidate, self.model(), Manner::default())
     }
 
-    fn longest_answer(&self) -> u64 {
-        let Accepted { endpoint, peek, .. } = self.accepted;
-        if !endpoint.has_output() {
-            return 0;
+    /// The endpoint of a model call that produces output tokens.
+    fn generating_endpoint(&self) -> Option<Endpoint> {
+        match self.accepted.kind {
+            Kind::Model(endpoint) => endpoint.has_output().then_some(endpoint),
+            Kind::Http | Kind::Mcp => None,
         }
+    }
+
+    fn longest_answer(&self) -> u64 {
+        let Some(endpoint) = self.generating_endpoint() else { return 0 };
+        let peek = &self.accepted.peek;
         if !self.is_capped() {
             let usual = || self.account.habits.length(USUAL[0]).unwrap_or(0);
             return peek.output_cap.unwrap_or_else(usual);
         }
-        match exchange::own_cap(*endpoint, peek, &self.target()) {
+        match exchange::own_cap(endpoint, peek, &self.target()) {
             Some(own) => own.min(limits::most_written(self.model())),
-            None => limits::longest_answer(*endpoint, self.model()),
+            None => limits::longest_answer(endpoint, self.model()),
         }
     }
 
@@ -209,7 +216,7 @@ impl<'a> Weight<'a> {
 
     /// Whether a budget makes the answer's length matter.
     pub(super) fn is_capped(&self) -> bool {
-        self.accepted.endpoint.has_output() && self.enforced().any(bill::counts_output)
+        self.generating_endpoint().is_some() && self.enforced().any(bill::counts_output)
     }
 
     /// Whether a closer look may show that it takes less.
@@ -217,33 +224,13 @@ impl<'a> Weight<'a> {
         self.is_weighed() && self.counted.is_none()
     }
 
-    /// All that it can take, where budgets have plenty of it or ask for nothing that has to be estimated.
-    pub(super) fn whole(&self) -> Result<Option<Try>, Refusal> {
-        let whole = Try { length: self.longest, way: Way::Whole };
-        if !self.is_weighed() {
-            return Ok(Some(whole));
-        }
-        let amounts = self.amounts(self.longest)?;
-        let flows = self.accepted.peek.stream || !self.is_capped();
-        let course = if flows { Course::Flowing } else { Course::AtOnce };
-        let member = &self.gateway.member;
-        let now = member.wallet.now();
-        let mut shares = self.account.shares.iter().zip(amounts);
-        let has_plenty = shares.all(|(share, amount)| {
-            !bill::is_enforced(&share.budget)
-                || !bill::is_weighed(&share.budget)
-                || is_plenty(amount, share.allotment.avail(now), course)
-                || is_plenty(amount, quota::spare(member, share), course)
-        });
-        Ok(has_plenty.then_some(whole))
-    }
-
     /// Counts the input's tokens: far fewer than its bytes.
     pub(super) async fn look_closer(&mut self) -> Result<(), Refusal> {
+        let Kind::Model(endpoint) = self.accepted.kind else { return Ok(()) };
         if !self.is_weighed() || self.accepted.peek.form.is_some() {
             return Ok(());
         }
-        let (endpoint, body, model) = (self.accepted.endpoint, self.accepted.body.clone(), self.model());
+        let (body, model) = (self.accepted.body.clone(), self.model());
         // Nor does any wait for the first count, which unpacks the vocabularies.
         let counted = if body.len() <= SHORT_BODY && HAS_COUNTED.load(Ordering::Relaxed) {
             bound::count(endpoint, &body, model)
@@ -275,46 +262,46 @@ impl<'a> Weight<'a> {
         Searches { web: self.searches.web.min(usual), files: self.searches.files.min(usual) }
     }
 
-    /// The lengths to ask for, falling.
-    pub(super) fn tries(&self) -> SmallVec<[Try; 3]> {
-        if !self.is_capped() {
-            return smallvec![Try { length: self.longest, way: Way::Whole }];
-        }
-        let habits = &self.account.habits;
-        let member = &self.gateway.member;
-        let inputs = self.amounts(0).unwrap_or_default();
-        // The input is paid for in any case: what is left after it is shared.
-        let fits = |length: u64, share: u64| {
-            let amounts = self.amounts(length).unwrap_or_default();
-            let mut shares = self.account.shares.iter().zip(inputs.iter().zip(amounts));
-            shares.all(|(one, (input, amount))| {
-                let left = quota::spare(member, one).saturating_sub(*input);
-                !bill::is_enforced(&one.budget) || amount.saturating_sub(*input) <= left / share
-            })
-        };
-        let is_there = |length: u64| {
-            let amounts = self.amounts(length).unwrap_or_default();
-            let mut shares = self.account.shares.iter().zip(amounts);
-            shares.all(|(one, amount)| {
-                !bill::is_enforced(&one.budget) || amount <= quota::left_now(member, one).amount
-            })
-        };
-        let alike = habits.length_alike(self.accepted.body.len());
-        let [most, half] = USUAL.map(|thousandths| habits.length(thousandths));
-        let choice = Choice {
+    /// The reservations to try, in order. Collects the inputs of [`decision::decide`].
+    pub(super) fn decide(&self, stage: Stage) -> Tries {
+        let (member, shares) = (&self.gateway.member, &self.account.shares);
+        let demand = Demand {
             longest: self.longest,
-            usual: [most, alike.or(half)],
-            // One piece or the other is longer than they are usually.
-            ahead: meanwhile(habits.model.pace(), habits.model.piece() + 1),
-            fits: &fits,
-            is_there: &is_there,
-            is_alone: !self
-                .account
-                .shares
-                .iter()
-                .any(|share| share.allotment.is_held() || share.allotment.wanted() > 0),
+            is_streamed: self.accepted.peek.stream,
+            limits: match (self.is_weighed(), self.is_capped()) {
+                (false, _) => Limited::Requests,
+                (true, false) => Limited::Input,
+                (true, true) => Limited::Output,
+            },
+            history: (stage == Stage::Counted).then(|| self.history()),
         };
-        if self.can_be_ended() { choice.growing() } else { choice.capped() }
+        let balance = |index: usize, balance| {
+            let share = &shares[index];
+            bill::is_enforced(&share.budget).then(|| match balance {
+                Balance::Leased => share.allotment.avail(member.wallet.now()),
+                Balance::Spare => quota::spare(member, share),
+                Balance::Remaining => quota::left_now(member, share).amount,
+            })
+        };
+        let budgets = Budgets {
+            // A cost that cannot be computed refuses the request when it is reserved.
+            cost: &|length| self.amounts(length).unwrap_or_default(),
+            balance: &balance,
+            counts_usage: &|index| bill::is_weighed(&shares[index].budget),
+        };
+        decision::decide(&demand, &budgets)
+    }
+
+    fn history(&self) -> History {
+        let Account { habits, shares, .. } = &*self.account;
+        let [p90, median] = USUAL.map(|thousandths| habits.length(thousandths));
+        History {
+            usual: [p90, habits.length_alike(self.accepted.body.len()).or(median)],
+            // Some chunks are longer than the average one.
+            ahead: meanwhile(habits.model.pace(), habits.model.piece() + 1),
+            can_be_ended: self.can_be_ended(),
+            is_alone: !shares.iter().any(|share| share.allotment.is_held() || share.allotment.wanted() > 0),
+        }
     }
 
     /// Whether the upstream's answer comes in pieces, whatever the client wants.
@@ -325,7 +312,7 @@ impl<'a> Weight<'a> {
 
     fn is_gathered(&self) -> bool {
         let upstream = self.plan.config.upstream(&self.plan.rule.candidates[self.candidate]);
-        exchange::can_be_gathered(self.accepted.endpoint, &self.target())
+        self.generating_endpoint().is_some_and(|endpoint| exchange::can_be_gathered(endpoint, &self.target()))
             && upstream.is_some_and(|upstream| upstream.learned.streams() == Streams::Yes)
     }
 
@@ -333,7 +320,7 @@ impl<'a> Weight<'a> {
         bill::at_most(self.bound, length.saturating_mul(self.bound.answers))
     }
 
-    pub(super) fn amounts(&self, length: u64) -> Result<SmallVec<[Amount; FEW]>, Refusal> {
+    pub(super) fn amounts(&self, length: u64) -> Result<Amounts, Refusal> {
         let (bill, most) = (self.bill(), self.most(length));
         let amount = |share: &Share| {
             bill.bound(&share.budget, &most).map_err(|why| self.uncounted(&share.budget, why))

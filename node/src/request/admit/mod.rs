@@ -30,14 +30,14 @@ use tollgate_ratelimit::unit::{Amount, Unit};
 use tollgate_ratelimit::{Certainty, Need, Row, Slot};
 use tollgate_runtime::clock;
 
-use super::accept::Accepted;
+use super::accept::Kind;
 use super::forward;
 use super::forward::Tried;
 use super::gateway::Gateway;
 use super::meter::{self, Counted};
 use super::refusal::Refusal;
 use super::refusal::budget_state;
-use super::route::Plan;
+use super::route::Routed;
 use super::translate::Manner;
 use crate::member::Member;
 use crate::quota;
@@ -51,7 +51,8 @@ use reserve::{No, Others, hold, is_paid_by};
 
 /// What an admitted request holds. It ends settled or released, whatever becomes of the request.
 pub(crate) struct Admission {
-    _slot: Slot,
+    /// Counts toward the node's limit of in-flight requests. None for a free request, which has no reservation either.
+    _slot: Option<Slot>,
     held: Option<Held>,
     /// What it was admitted for.
     pub(crate) candidate: usize,
@@ -60,6 +61,7 @@ pub(crate) struct Admission {
     work: Work,
     /// The usage that the current attempt reported before any output.
     reported: Option<Box<Counted>>,
+    kind: Kind,
     rule: Arc<Rule>,
     /// What its client asks to be billed by.
     terms: Terms,
@@ -86,40 +88,50 @@ enum Last {
 }
 
 /// Reserves for the first candidate that its budgets pay for.
-pub(crate) async fn reserve(
-    gateway: &Gateway,
-    plan: &Plan,
-    accepted: &Accepted,
-    trail: &mut Trail,
-) -> Result<Admission, Refusal> {
-    let slot = gateway.slots.reserve(Need::default());
-    let slot = slot.map_err(|tollgate_ratelimit::Refused::Busy { limit }| Refusal::Busy { limit })?;
-    let mut passed_over: Tried = plan.rule.candidates.iter().map(|one| one.is_context_fallback).collect();
-    let mut last: Option<(usize, No)> = None;
-    let admission = |held, candidate, passed_over| Admission {
+pub(crate) async fn reserve(routed: Routed<'_>, trail: &mut Trail) -> Result<Admission, Refusal> {
+    let Routed { gateway, plan, accepted } = routed;
+    let admission = |slot, held, candidate, passed_over| Admission {
         _slot: slot,
-        held: Some(held),
+        held,
         candidate,
         passed_over,
         work: Work::Nothing,
         reported: None,
+        kind: accepted.kind,
         rule: Arc::clone(&plan.rule),
         terms: plan.terms,
         member: Arc::clone(&gateway.member),
         request_bytes: accepted.body.len(),
     };
-    while let Some(candidate) = forward::choose(gateway, plan, &accepted.peek.model, &passed_over) {
+    if plan.is_free {
+        return Ok(admission(None, None, 0, Tried::new()));
+    }
+    let started = Instant::now();
+    let slot = gateway.slots.reserve(Need::default());
+    let slot = slot.map_err(|tollgate_ratelimit::Refused::Busy { limit }| Refusal::Busy { limit })?;
+    let mut passed_over: Tried = plan.rule.candidates.iter().map(|one| one.is_context_fallback).collect();
+    let (candidate, held) = reserve_any(routed, &mut passed_over, trail).await?;
+    passed_over[candidate] = false;
+    trail.admission = Some(started.elapsed());
+    Ok(admission(Some(slot), Some(held), candidate, passed_over))
+}
+
+async fn reserve_any(
+    routed: Routed<'_>,
+    passed_over: &mut Tried,
+    trail: &mut Trail,
+) -> Result<(usize, Held), Refusal> {
+    let Routed { gateway, plan, accepted } = routed;
+    let mut last: Option<(usize, No)> = None;
+    while let Some(candidate) = forward::choose(gateway, plan, &accepted.peek.model, passed_over) {
         passed_over[candidate] = true;
         let others = if passed_over.iter().all(|is_out| *is_out) { Others::None } else { Others::Left };
-        match hold(gateway, plan, accepted, (candidate, others)).await.inspect_err(|no| no.note(gateway)) {
-            Ok(held) => {
-                passed_over[candidate] = false;
-                return Ok(admission(held, candidate, passed_over));
-            }
+        match hold(routed, candidate, others).await.inspect_err(|no| no.note(gateway)) {
+            Ok(held) => return Ok((candidate, held)),
             Err(no) if no.then == OnExhausted::Refuse => return Err(no.refusal),
             Err(no) => {
                 no.refusal.record_failover(candidate, trail);
-                pass_over(gateway, plan, accepted, (candidate, &no), &mut passed_over);
+                pass_over(routed, candidate, &no, passed_over);
                 last.get_or_insert((candidate, no));
             }
         }
@@ -131,25 +143,19 @@ pub(crate) async fn reserve(
         return Err(no.refusal);
     }
     // Nobody else takes it: what others hold of the first one's budget is worth a wait after all.
-    let held = hold(gateway, plan, accepted, (candidate, Others::None)).await.map_err(|no| no.refusal)?;
+    let held = hold(routed, candidate, Others::None).await.map_err(|no| no.refusal)?;
     trail.setbacks.clear();
-    passed_over[candidate] = false;
-    Ok(admission(held, candidate, passed_over))
+    Ok((candidate, held))
 }
 
 /// Candidates of the same priority that the same budget would have to pay for are no better.
-fn pass_over(
-    gateway: &Gateway,
-    plan: &Plan,
-    accepted: &Accepted,
-    (refused, no): (usize, &No),
-    passed_over: &mut Tried,
-) {
+fn pass_over(routed: Routed<'_>, refused: usize, no: &No, passed_over: &mut Tried) {
+    let plan = routed.plan;
     let priority = plan.rule.candidates[refused].priority;
     for (index, is_out) in passed_over.iter_mut().enumerate() {
         let is_like_it = plan.rule.candidates[index].priority == priority;
         if !*is_out && is_like_it {
-            *is_out = no.by.as_ref().is_none_or(|share| is_paid_by(share, gateway, plan, accepted, index));
+            *is_out = no.by.as_ref().is_none_or(|share| is_paid_by(share, routed, index));
         }
     }
 }
@@ -163,20 +169,13 @@ impl Admission {
     }
 
     /// Another candidate is tried: its budgets and prices may be others, and the ledger books it elsewhere.
-    pub(crate) async fn move_to(
-        &mut self,
-        gateway: &Gateway,
-        plan: &Plan,
-        accepted: &Accepted,
-        candidate: usize,
-    ) -> Result<(), Refusal> {
+    pub(crate) async fn move_to(&mut self, routed: Routed<'_>, candidate: usize) -> Result<(), Refusal> {
         if candidate == self.candidate && self.held.is_some() && !self.has_worked() {
             return Ok(());
         }
         self.end(Last::No); // First given back: it may be what the other one needs.
         self.candidate = candidate;
-        let asked = (candidate, Others::None);
-        self.held = Some(hold(gateway, plan, accepted, asked).await.map_err(|no| no.refusal)?);
+        self.held = Some(hold(routed, candidate, Others::None).await.map_err(|no| no.refusal)?);
         Ok(())
     }
 
@@ -199,7 +198,8 @@ impl Admission {
         };
     }
 
-    const fn has_worked(&self) -> bool {
+    /// Whether the upstream received the current attempt.
+    pub(crate) const fn has_worked(&self) -> bool {
         matches!(self.work, Work::Begun { .. })
     }
 
@@ -299,6 +299,9 @@ impl Admission {
         match std::mem::replace(&mut self.work, Work::Nothing) {
             Work::Refused if last == Last::Yes => self.count_request(),
             Work::Nothing | Work::Refused => self.held = None,
+            Work::Begun { .. } if !matches!(self.kind, Kind::Model(_)) => {
+                drop(self.book(&Counted::no_tokens(), last))
+            }
             Work::Begun { at, ended } => {
                 let Some(held) = &self.held else { return };
                 let for_how_long = ended.unwrap_or_else(Instant::now).saturating_duration_since(at);

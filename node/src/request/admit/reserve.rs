@@ -18,15 +18,14 @@ use tollgate_ratelimit::unit::Amount;
 use tollgate_ratelimit::wallet::{Refused, Why};
 
 use super::decision::{Try, Way};
-use super::estimate::{USUAL, Weight, account};
+use super::estimate::{Stage, USUAL, Weight, account};
 use super::held::Held;
 use crate::quota::{self, Account, Left, Share};
-use crate::request::accept::Accepted;
 use crate::request::gateway::Gateway;
 use crate::request::refusal::Refusal;
 use crate::request::refusal::budget_state::BudgetState;
 use crate::request::refusal::unpaid::Unpaid;
-use crate::request::route::Plan;
+use crate::request::route::Routed;
 
 /// Between two looks whether others have given back what they held, this part of the time waited; drawn between half of it and
 /// all of it.
@@ -89,16 +88,13 @@ pub(super) enum Others {
     None,
 }
 
-pub(super) async fn hold(
-    gateway: &Gateway,
-    plan: &Plan,
-    accepted: &Accepted,
-    (candidate, others): (usize, Others),
-) -> Result<Held, No> {
+/// Reserves for one candidate.
+pub(super) async fn hold(routed: Routed<'_>, candidate: usize, others: Others) -> Result<Held, No> {
+    let gateway = routed.gateway;
     let wait = gateway.admission_wait();
     let known_by = Instant::now() + wait.max(LEAST_KNOWN);
     let weight = loop {
-        match Weight::new(gateway, plan, accepted, candidate) {
+        match Weight::new(routed, candidate) {
             // A budget that was just made: the cluster hears of it in a moment.
             Err(Refusal::Unpaid(Unpaid::NoQuorum { budget: Some(_), .. })) if Instant::now() < known_by => {
                 tokio::time::sleep(FIRST_PAUSE).await;
@@ -106,10 +102,10 @@ pub(super) async fn hold(
             weight => break weight?,
         }
     };
-    let mut asking = Asking { gateway, plan, accepted, candidate, weight };
+    let mut asking = Asking { routed, candidate, weight };
     let mut deadline = Instant::now() + wait;
     let mut held_by_others = None;
-    if let Some(whole) = asking.weight.whole()? {
+    if let Some(&whole) = asking.weight.decide(Stage::UpperBound).first() {
         let refused = match asking.reserve(whole, deadline).await? {
             Ok(held) => return Ok(held),
             Err(no) => no,
@@ -130,23 +126,15 @@ pub(super) async fn hold(
 }
 
 /// Whether a share pays for the request at a candidate, too.
-pub(super) fn is_paid_by(
-    share: &Share,
-    gateway: &Gateway,
-    plan: &Plan,
-    accepted: &Accepted,
-    candidate: usize,
-) -> bool {
-    let account = account(gateway, plan, accepted, candidate);
+pub(super) fn is_paid_by(share: &Share, routed: Routed<'_>, candidate: usize) -> bool {
+    let account = account(routed, candidate);
     account
         .is_ok_and(|account| account.shares.iter().any(|one| one.allotment.name() == share.allotment.name()))
 }
 
 /// One candidate's hold on its way.
 struct Asking<'a> {
-    gateway: &'a Gateway,
-    plan: &'a Plan,
-    accepted: &'a Accepted,
+    routed: Routed<'a>,
     candidate: usize,
     weight: Weight<'a>,
 }
@@ -155,7 +143,7 @@ impl Asking<'_> {
     /// Asks for one length after the other; the inner error: none of them is to be had now.
     async fn try_all(&mut self, others: Others, deadline: Instant) -> Result<Result<Held, No>, No> {
         self.weight.weigh();
-        let tries = self.weight.tries();
+        let tries = self.weight.decide(Stage::Counted);
         let mut refused: Option<No> = None;
         for (at, one) in tries.iter().enumerate() {
             let now = Instant::now();
@@ -176,7 +164,7 @@ impl Asking<'_> {
                 break;
             }
         }
-        let nothing = || No::from(Refusal::NoBackend { route: self.plan.rule.route.to_string() });
+        let nothing = || No::from(Refusal::NoBackend { route: self.routed.plan.rule.route.to_string() });
         let refused = refused.unwrap_or_else(nothing);
         Ok(Err(if self.is_guess(&refused) { refused.for_now(self.usual_time()) } else { refused }))
     }
@@ -190,9 +178,9 @@ impl Asking<'_> {
 
     /// Waits for what others hold, as long as there is time.
     async fn wait(&mut self, mut refused: No, others: Others) -> Result<Held, No> {
-        let limits = &self.gateway.limits;
+        let limits = &self.routed.gateway.limits;
         let patient = limits.patient.try_acquire();
-        let most = if patient.is_ok() { limits.held_wait } else { self.gateway.admission_wait() };
+        let most = if patient.is_ok() { limits.held_wait } else { self.routed.gateway.admission_wait() };
         let began = Instant::now();
         loop {
             let waited = began.elapsed();
@@ -207,7 +195,7 @@ impl Asking<'_> {
                 pause.mul_f64(0.5 + rand::random::<f64>() / 2.0).min(most.saturating_sub(waited)),
             )
             .await;
-            match self.try_all(others, Instant::now() + self.gateway.admission_wait()).await? {
+            match self.try_all(others, Instant::now() + self.routed.gateway.admission_wait()).await? {
                 Ok(held) => return Ok(held),
                 // That nobody answered in time says less than what was said before.
                 Err(no) if no.is_unsure() => {}
@@ -237,12 +225,12 @@ impl Asking<'_> {
             if matches!(why, Why::NotKept { .. }) && !looked_up {
                 // The budget was made anew, under another number.
                 quota::forget(&shares[part].budget);
-                self.weight.account = account(self.gateway, self.plan, self.accepted, self.candidate)?;
+                self.weight.account = account(self.routed, self.candidate)?;
                 looked_up = true;
-            } else if !looked_up && !shares.wallet().is(&self.gateway.member.wallet.current()) {
+            } else if !looked_up && !shares.wallet().is(&self.routed.gateway.member.wallet.current()) {
                 // Another ledger has taken over meanwhile.
-                self.weight.account = account(self.gateway, self.plan, self.accepted, self.candidate)?;
-                (looked_up, until) = (true, Instant::now() + self.gateway.admission_wait());
+                self.weight.account = account(self.routed, self.candidate)?;
+                (looked_up, until) = (true, Instant::now() + self.routed.gateway.admission_wait());
             } else if self.has_alternative(part) {
                 self.weight.account = Arc::new(self.weight.account.without(part));
             } else {
@@ -265,7 +253,7 @@ impl Asking<'_> {
             );
         };
         let then = budget.budget.on_exhausted;
-        let left = quota::left_now(&self.gateway.member, share);
+        let left = quota::left_now(&self.routed.gateway.member, share);
         let state = |until_ms: Option<u64>| {
             let until_ms = until_ms.or(left.until_ms);
             Box::new(BudgetState::new(budget, amount, Left { until_ms, ..left }))

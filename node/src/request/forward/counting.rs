@@ -29,7 +29,7 @@ impl Attempt<'_> {
     }
 
     async fn estimate(&self) -> Result<Reply, Failed> {
-        let (endpoint, body) = (self.accepted.endpoint, self.accepted.body.clone());
+        let (endpoint, body) = (self.endpoint, self.accepted.body.clone());
         let model = self.model.to_owned();
         // The longest of bodies take a second, which other requests must not wait for.
         let counting = tokio::task::spawn_blocking(move || exchange::estimate(endpoint, &body, &model));

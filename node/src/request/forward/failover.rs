@@ -5,15 +5,15 @@ use std::time::Duration;
 use http::HeaderMap;
 use smallvec::SmallVec;
 use tokio::sync::SetOnce;
+use tollgate_api::endpoint::Endpoint;
 use tollgate_crds::Candidate;
 use tollgate_upstream::Upstream;
 use tollgate_upstream::choice::{self, Readiness, Standing};
 
 use super::Again;
-use crate::request::accept::Accepted;
 use crate::request::admit::Admission;
 use crate::request::gateway::Gateway;
-use crate::request::route::Plan;
+use crate::request::route::{Plan, Routed};
 
 /// Attempts after the first, unless a policy sets the number.
 const DEFAULT_RETRIES: u32 = 3;
@@ -27,9 +27,8 @@ pub(crate) type Tried = SmallVec<[bool; FEW]>;
 
 /// The attempts of one request.
 pub(crate) struct Failover<'a> {
-    pub(super) gateway: &'a Gateway,
-    pub(super) plan: &'a Plan,
-    pub(super) accepted: &'a Accepted,
+    pub(super) routed: Routed<'a>,
+    pub(super) endpoint: Endpoint,
     /// Takes the response headers of a stream that has opened and is slow to produce output.
     pub(super) early_headers: Option<&'a SetOnce<HeaderMap>>,
     tried: Tried,
@@ -39,14 +38,9 @@ pub(crate) struct Failover<'a> {
 }
 
 impl<'a> Failover<'a> {
-    pub(crate) fn new(
-        gateway: &'a Gateway,
-        plan: &'a Plan,
-        accepted: &'a Accepted,
-        admission: &Admission,
-    ) -> Self {
+    pub(crate) fn new(routed: Routed<'a>, endpoint: Endpoint, admission: &Admission) -> Self {
         let tried = admission.passed_over.clone();
-        Self { gateway, plan, accepted, early_headers: None, tried, attempts: 0, needs_larger_context: false }
+        Self { routed, endpoint, early_headers: None, tried, attempts: 0, needs_larger_context: false }
     }
 
     /// Lets failover go on after the client has received response headers, which are handed over in `headers`.
@@ -61,19 +55,23 @@ impl<'a> Failover<'a> {
 
     /// A candidate that could take over from the current attempt.
     pub(super) fn fallback(&self) -> Option<usize> {
-        self.has_retries().then(|| choose(self.gateway, self.plan, &self.accepted.peek.model, &self.tried))?
+        self.has_retries().then(|| {
+            choose(self.routed.gateway, self.routed.plan, &self.routed.accepted.peek.model, &self.tried)
+        })?
     }
 
     /// Whether the rule has context window fallbacks that are not in use yet.
     pub(super) fn has_context_fallback(&self) -> bool {
-        !self.needs_larger_context && self.plan.rule.candidates.iter().any(|one| one.is_context_fallback)
+        !self.needs_larger_context
+            && self.routed.plan.rule.candidates.iter().any(|one| one.is_context_fallback)
     }
 
     /// The candidate to try after `index` failed.
     pub(super) fn next(&mut self, index: usize, again: Again) -> Option<usize> {
         match again {
             Again::WithLargerContext if self.has_context_fallback() => {
-                self.tried = self.plan.rule.candidates.iter().map(|one| !one.is_context_fallback).collect();
+                self.tried =
+                    self.routed.plan.rule.candidates.iter().map(|one| !one.is_context_fallback).collect();
                 (self.needs_larger_context, self.attempts) = (true, 0);
                 self.fallback()
             }
@@ -83,13 +81,14 @@ impl<'a> Failover<'a> {
             Again::WithAnotherKey | Again::Elsewhere => self.fallback(),
             // Retrying the only backend adds to its load, so it is paid from the retry budget.
             Again::Anywhere => self.fallback().or_else(|| {
-                (self.attempts == 1 && self.has_retries() && self.gateway.retries.spend()).then_some(index)
+                (self.attempts == 1 && self.has_retries() && self.routed.gateway.retries.spend())
+                    .then_some(index)
             }),
         }
     }
 
     fn has_retries(&self) -> bool {
-        self.attempts <= self.plan.rule.trying.retries.unwrap_or(DEFAULT_RETRIES)
+        self.attempts <= self.routed.plan.rule.trying.retries.unwrap_or(DEFAULT_RETRIES)
     }
 }
 

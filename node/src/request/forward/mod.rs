@@ -11,6 +11,7 @@ mod opening;
 mod parts;
 mod prove;
 pub(super) mod proxy;
+pub(super) mod send;
 
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -18,7 +19,6 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use http::{HeaderMap, Method, Request, Response, StatusCode};
-use hyper::body::Incoming as IncomingBody;
 use tollgate_api::endpoint::Endpoint as ApiEndpoint;
 use tollgate_api::exchange::{self, Additions, Has, Mode, Replies, Reply as Reading, Seen};
 use tollgate_crds::Candidate;
@@ -36,11 +36,12 @@ use super::admit::{Admission, Work};
 use super::gateway::Gateway;
 use super::meter::Counted;
 use super::refusal::Refusal;
-use super::route::Plan;
-use super::translate::{self, Manner, Outgoing, Prepared};
+use super::route::{Plan, Routed};
+use super::translate::{self, Manner, Outgoing, Prepared, Source};
 use crate::telemetry::context::{self, Scarce, Trail};
 pub(crate) use failover::{Failover, Tried, choose};
 use prove::{Call, Proof};
+use send::{PermitBody, SendError};
 
 /// A backend whose key is turned away is asked with another one; with so many at most.
 const MOST_KEYS: u32 = 8;
@@ -82,11 +83,10 @@ pub(crate) enum Content {
     Whole(Vec<Bytes>),
 }
 
-/// An answer of which the head is here, what was shown for it, and where it runs.
+/// The response headers, and the credential that was used.
 struct Sent {
-    response: Response<IncomingBody>,
+    response: Response<PermitBody>,
     proof: Proof,
-    place: Place,
 }
 
 /// How an attempt ended without an answer.
@@ -135,12 +135,12 @@ pub(crate) async fn first_output(
     admission: &mut Admission,
     trail: &mut Trail,
 ) -> Result<Reply, Refusal> {
-    let Failover { gateway, plan, accepted, .. } = failover;
-    gateway.retries.earn();
+    let routed = failover.routed;
+    routed.gateway.retries.earn();
     let mut index = admission.candidate;
     loop {
         failover.begin(index);
-        let mut failed = match admission.move_to(gateway, plan, accepted, index).await {
+        let mut failed = match admission.move_to(routed, index).await {
             Ok(()) => match attempt(&failover, index, admission, trail).await {
                 Ok(reply) => return Ok(reply),
                 Err(failed) => failed,
@@ -171,12 +171,13 @@ async fn attempt(
     admission: &mut Admission,
     trail: &mut Trail,
 ) -> Result<Reply, Failed> {
-    let Failover { gateway, plan, accepted, .. } = *failover;
+    let Routed { gateway, plan, accepted } = failover.routed;
     trail.attempt(&plan.rule, index, &accepted.peek.model);
     let one = Attempt {
         gateway,
         plan,
         accepted,
+        endpoint: failover.endpoint,
         failover,
         index,
         model: &plan.rule.candidates[index].model(&accepted.peek.model),
@@ -212,6 +213,7 @@ struct Attempt<'a> {
     gateway: &'a Gateway,
     plan: &'a Plan,
     accepted: &'a Accepted,
+    endpoint: ApiEndpoint,
     failover: &'a Failover<'a>,
     index: usize,
     /// The model that the backend is asked for.
@@ -227,12 +229,12 @@ struct Attempt<'a> {
 impl Attempt<'_> {
     /// By one call, but for batches that are too large for one.
     async fn carry_out(&self, manner: Manner) -> Result<Reply, Failed> {
-        let Accepted { endpoint, body, .. } = self.accepted;
+        let (endpoint, body) = (self.endpoint, &self.accepted.body);
         if endpoint.only_counts() {
             return self.count().await;
         }
         let target = translate::target(self.candidate(), self.model, manner);
-        match exchange::parts(*endpoint, body, &target) {
+        match exchange::parts(endpoint, body, &target) {
             Ok(None) => self.ask(body, manner).await,
             Ok(Some(parts)) => self.in_parts(&parts).await,
             Err(error) => Err(Failed::for_good(Refusal::Untranslatable(error))),
@@ -278,7 +280,8 @@ impl Attempt<'_> {
         let manner = Manner { refuses: upstream.learned.refuses(), ..manner };
         let prepare = |has| {
             let manner = Manner { has, ..manner };
-            let prepared = translate::prepare((self.accepted, body), &self.plan.rule, candidate, manner);
+            let source = Source { accepted: self.accepted, endpoint: self.endpoint, body };
+            let prepared = translate::prepare(source, &self.plan.rule, candidate, manner);
             prepared.map_err(|refusal| {
                 // Another backend may have the feature that this one lacks.
                 let again = if matches!(refusal, Refusal::Untranslatable(_)) {
@@ -321,10 +324,11 @@ impl Attempt<'_> {
                 sent => break (endpoint, sent?),
             }
         };
-        let Sent { response, proof, place } = sent;
+        let Sent { response, proof } = sent;
         let call = Call { upstream, endpoint: &endpoint, proof };
         let seated = ways.answered(&endpoint, &response);
-        let response = Answer::of(response);
+        let (head, PermitBody { body, permit }) = response.into_parts();
+        let response = Answer::of(Response::from_parts(head, body));
         if let Some(id) = context::upstream_id(response.headers()) {
             let _only_the_first_is_kept = self.answered_as.set(id);
         }
@@ -333,7 +337,7 @@ impl Attempt<'_> {
             let reply = self.read(response, &call, prepared.replies.named(self.request_id)).await?;
             let taken = Taken {
                 _seated: seated,
-                _place: place,
+                _place: permit,
                 key: call.proof.into_key(),
                 breaker: Arc::clone(&endpoint.breaker),
             };
@@ -361,20 +365,12 @@ impl Attempt<'_> {
         *request.headers_mut() = outgoing.headers;
 
         let limit = self.headers_timeout().or_else(|| self.limit());
-        let (client, place) = endpoint.client();
-        match within(limit, client.request(request)).await {
-            Some(Ok(response)) => Ok(Sent { response, proof, place }),
-            Some(Err(error)) => {
-                endpoint.breaker.failed(self.gateway.elapsed_ms());
-                tracing::debug!(backend = %self.candidate().backend.name, %error, source = ?std::error::Error::source(&error), "no answer");
-                let reason = if error.is_connect() {
-                    distrust::reason(&error).unwrap_or("the connection failed")
-                } else {
-                    "the connection broke before an answer"
-                };
-                Err(self.unreachable(reason).at_work(&was_sent))
+        match send::send(self.gateway, endpoint, request, limit).await {
+            Ok(response) => Ok(Sent { response, proof }),
+            Err(SendError::Timeout(_)) => Err(self.timeout_failure(limit).at_work(&was_sent)),
+            Err(error) => {
+                Err(Failed::with(error.into_refusal(self.backend()), Again::Anywhere).at_work(&was_sent))
             }
-            None => Err(self.timed_out_after(&endpoint.breaker, limit).at_work(&was_sent)),
         }
     }
 
@@ -405,7 +401,7 @@ impl Attempt<'_> {
     /// A shorter wait for headers, if they are not delayed by generation. The last backend gets the full time: some send no
     /// headers until the model has finished thinking.
     fn headers_timeout(&self) -> Option<Duration> {
-        let Accepted { endpoint, peek, .. } = self.accepted;
+        let (endpoint, peek) = (self.endpoint, &self.accepted.peek);
         let is_quick = peek.stream
             || endpoint.only_counts()
             || matches!(endpoint, ApiEndpoint::Embeddings | ApiEndpoint::Rerank);
@@ -418,6 +414,10 @@ impl Attempt<'_> {
 
     fn timed_out_after(&self, breaker: &Breaker, limit: Option<Duration>) -> Failed {
         breaker.failed(self.gateway.elapsed_ms());
+        self.timeout_failure(limit)
+    }
+
+    fn timeout_failure(&self, limit: Option<Duration>) -> Failed {
         let out_of_time = self.deadline.is_some_and(|deadline| deadline <= Instant::now());
         let timeout = if out_of_time { self.plan.rule.request_timeout } else { limit };
         let timeout = timeout.unwrap_or_default();
@@ -427,7 +427,7 @@ impl Attempt<'_> {
 
     fn broken(&self, breaker: &Breaker, reason: &str) -> Failed {
         // One that counts in its own way may answer well.
-        if !self.accepted.endpoint.only_counts() {
+        if !self.endpoint.only_counts() {
             breaker.failed(self.gateway.elapsed_ms());
         }
         let refusal = Refusal::BrokenAnswer { backend: self.backend(), reason: reason.to_owned() };

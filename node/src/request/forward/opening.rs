@@ -72,7 +72,7 @@ impl Attempt<'_> {
                         self.failover.fallback().is_some() || self.failover.has_context_fallback();
                     let Some(early) = self.failover.early_headers.filter(|_| has_fallback) else { break };
                     let mut headers = settle::answer_headers(headers, reading.mode());
-                    admission.tell(self.gateway, self.accepted.endpoint.dialect(), &mut headers);
+                    admission.tell(self.gateway, self.endpoint.dialect(), &mut headers);
                     let _an_earlier_attempt_may_have_set_them = early.set(headers);
                     grace = Patience::new(None, None, now);
                 }

@@ -11,14 +11,14 @@ use http::{HeaderMap, HeaderName, HeaderValue, Uri, header};
 use serde_json::Value;
 use smallvec::SmallVec;
 use tollgate_crds::{
-    Access, Allowed, ApiKeyAccess, ClaimHeader, ConsumerTable, Door, Holder, HttpFound, Issuer, JwtAccess,
-    KeyRefused, KeySource, ResourceName, Rule,
+    Access, Allowed, ApiKeyAccess, ClaimHeader, ConsumerTable, Door, Holder, Issuer, JwtAccess, KeyRefused,
+    KeySource, ResourceName, Rule,
 };
 use tollgate_runtime::clock;
 
-use super::accept::Accepted;
+use super::accept::{Accepted, Kind};
 use super::refusal::Refusal;
-use super::route;
+use super::route::{self, Matched};
 use crate::config::Active;
 use crate::identity::consumer::Consumer;
 use crate::identity::key_sets::{KeySets, Wanted};
@@ -38,7 +38,7 @@ pub(crate) struct Caller {
     /// That token; empty without one.
     pub(crate) token: String,
     /// The rule whose guard was passed; none where no rule serves the model.
-    pub(crate) rule: Option<Arc<Rule>>,
+    pub(crate) rule: Option<Matched>,
 }
 
 impl Caller {
@@ -72,69 +72,14 @@ pub(crate) async fn caller(
     accepted: &mut Accepted,
     trail: &mut Trail,
 ) -> Result<Caller, Refusal> {
-    let find = |accepted: &Accepted| route::rule(config, accepted).cloned();
-    let (caller, rule) = proven(sets, config, (accepted, &find), trail).await?;
-    let consumer = for_end_user(config, accepted, caller.consumer);
-    Ok(Caller { consumer, rule, ..caller })
-}
-
-/// Who is trusted for it calls for the end user whom the body names, and budgets tell those apart like consumers. Where none
-/// does, nothing is read.
-fn for_end_user(config: &Active, accepted: &Accepted, consumer: Consumer) -> Consumer {
-    match consumer {
-        Consumer::Known(known)
-            if known.trusted_for_end_users && config.snapshot.quota.budgets.looks_at_end_users() =>
-        {
-            let named = accepted.peek.end_user(&accepted.body);
-            Consumer::Known(named.map_or(Arc::clone(&known), |name| {
-                Arc::new(tollgate_crds::Consumer { end_user: Some(name.into_owned()), ..(*known).clone() })
-            }))
-        }
-        other @ (Consumer::Known(_) | Consumer::Anonymous) => other,
-    }
-}
-
-/// The same for what is passed on, and where it leads.
-pub(crate) async fn visitor(
-    sets: &KeySets,
-    config: &Active,
-    (accepted, find): (&mut Accepted, &impl Fn(&Accepted) -> Option<HttpFound>),
-    trail: &mut Trail,
-) -> Result<(Caller, Option<HttpFound>), Refusal> {
-    proven(sets, config, (accepted, find), trail).await
-}
-
-/// What a request leads to.
-trait Guarded {
-    /// What its callers have to prove.
-    fn access(&self) -> Option<&Arc<Access>>;
-}
-
-impl Guarded for Arc<Rule> {
-    fn access(&self) -> Option<&Arc<Access>> {
-        self.access.as_ref()
-    }
-}
-
-impl Guarded for HttpFound {
-    fn access(&self) -> Option<&Arc<Access>> {
-        self.rule.rule.access.as_ref()
-    }
-}
-
-async fn proven<R: Guarded>(
-    sets: &KeySets,
-    config: &Active,
-    (accepted, find): (&mut Accepted, &impl Fn(&Accepted) -> Option<R>),
-    trail: &mut Trail,
-) -> Result<(Caller, Option<R>), Refusal> {
-    let mut rule = find(accepted);
+    let mut rule = route::find(config, accepted);
     let mut proof =
-        prove(sets, config, rule.as_ref().and_then(R::access), (&accepted.headers, &accepted.uri)).await?;
+        prove(sets, config, rule.as_ref().and_then(Matched::access), (&accepted.headers, &accepted.uri))
+            .await?;
     if !proof.headers.is_empty() {
         write(&mut accepted.headers, &proof.headers);
-        let again = find(accepted);
-        let (then, now) = (rule.as_ref().and_then(R::access), again.as_ref().and_then(R::access));
+        let again = route::find(config, accepted);
+        let (then, now) = (rule.as_ref().and_then(Matched::access), again.as_ref().and_then(Matched::access));
         if now.map(Arc::as_ptr) != then.map(Arc::as_ptr) {
             // What was proven leads to a rule that asks for something else.
             proof = prove(sets, config, now, (&accepted.headers, &accepted.uri)).await?;
@@ -152,7 +97,26 @@ async fn proven<R: Guarded>(
     let api_key = api_key.filter(|key| !key.is_empty());
     trail.consumer = Some(consumer.clone());
     trail.api_key.clone_from(&api_key);
-    Ok((Caller { consumer, api_key, allowed, claims: proof.claims, token: proof.token, rule: None }, rule))
+    let consumer = for_end_user(config, accepted, consumer);
+    Ok(Caller { consumer, api_key, allowed, claims: proof.claims, token: proof.token, rule })
+}
+
+/// Who is trusted for it calls for the end user whom the body names, and budgets tell those apart like consumers. Where none
+/// does, nothing is read.
+fn for_end_user(config: &Active, accepted: &Accepted, consumer: Consumer) -> Consumer {
+    match consumer {
+        Consumer::Known(known)
+            if matches!(accepted.kind, Kind::Model(_))
+                && known.trusted_for_end_users
+                && config.snapshot.quota.budgets.looks_at_end_users() =>
+        {
+            let named = accepted.peek.end_user(&accepted.body);
+            Consumer::Known(named.map_or(Arc::clone(&known), |name| {
+                Arc::new(tollgate_crds::Consumer { end_user: Some(name.into_owned()), ..(*known).clone() })
+            }))
+        }
+        other @ (Consumer::Known(_) | Consumer::Anonymous) => other,
+    }
 }
 
 /// A client may show several keys of ours: none of them is for whoever is behind us.

@@ -15,11 +15,11 @@ use tollgate_api::mcp::{
 use super::call::{self, FOR_ALL};
 use super::flow::{self, Flow, Source};
 use super::greet::Unmet;
-use super::no::{No, bare, id_of, json_response};
+use super::response::{bare, id_of, json_response, mark_as_stream, wrong_method};
 use super::state::{Leg, Session};
 use super::visit::{SESSION, Visit, text};
 use crate::request::refusal::Refusal;
-use crate::request::stream::ReplyBody;
+use crate::request::stream::relay::Unmetered;
 use crate::telemetry::context::Trail;
 
 /// Of what a client says that it can do, if a session's id has to carry it.
@@ -52,11 +52,10 @@ enum Missing {
 impl Visit<'_> {
     /// Greets all servers, and binds their sessions together.
     pub(super) async fn initialize(
-        &mut self,
+        &self,
         request: &Message,
         trail: &mut Trail,
-    ) -> Result<Response<ReplyBody>, No> {
-        self.session = None;
+    ) -> Result<Response<Unmetered>, Refusal> {
         let served = self.allowed(request);
         let greeted = join_all(served.iter().map(|place| self.greet(*place, request))).await;
         let (mut legs, mut told, mut failed) = (Vec::new(), Vec::new(), None);
@@ -76,7 +75,7 @@ impl Visit<'_> {
         if legs.is_empty() {
             return match failed {
                 Some(Unmet::Error(error)) => Ok(json_response(StatusCode::OK, error.to_json())),
-                Some(Unmet::Refused(refusal)) => Err(refusal.into()),
+                Some(Unmet::Refused(refusal)) => Err(refusal),
                 None => Err(self.nobody()),
             };
         }
@@ -102,7 +101,7 @@ impl Visit<'_> {
             // A longer one would not fit into every header.
             let capabilities =
                 capabilities.filter(|text| text.len() <= LONGEST_CAPABILITIES).unwrap_or_default();
-            let session = Session { subject: self.subject.clone(), legs, capabilities };
+            let session = Session { subject: self.client.subject.clone(), legs, capabilities };
             let id = self.gateway.mcp.vault.seal(&self.route.name.to_string(), &session);
             let id = HeaderValue::from_str(&id).expect("base64 fits a header");
             response.headers_mut().insert(SESSION, id);
@@ -111,7 +110,7 @@ impl Visit<'_> {
     }
 
     /// What all servers are, for a client without a session.
-    pub(super) async fn describe(&self, request: &Message) -> Result<Response<ReplyBody>, No> {
+    pub(super) async fn describe(&self, request: &Message) -> Result<Response<Unmetered>, Refusal> {
         let served = self.allowed(request);
         let one = async |place: usize| match self.discover(place).await {
             Ok(Some(told)) => Ok(told),
@@ -134,7 +133,7 @@ impl Visit<'_> {
     }
 
     /// One list of all that the servers have, as far as this client may see it.
-    pub(super) async fn list(&self, request: &Message) -> Result<Response<ReplyBody>, No> {
+    pub(super) async fn list(&self, request: &Message) -> Result<Response<Unmetered>, Refusal> {
         let served = self.allowed(request);
         let lists = &self.gateway.mcp.lists;
         let one = async |place: usize| {
@@ -168,13 +167,13 @@ impl Visit<'_> {
             }
         }
         match failed {
-            Some(Missing::Refused(refusal)) if pages.is_empty() => return Err(refusal.into()),
+            Some(Missing::Refused(refusal)) if pages.is_empty() => return Err(refusal),
             Some(Missing::Error(error)) if pages.is_empty() => {
                 return Ok(json_response(StatusCode::OK, error.to_json()));
             }
             Some(_) | None => {}
         }
-        let result = listed(request.method(), pages, (self.is_stateless, failed.is_none()));
+        let result = listed(request.method(), pages, (self.client.is_stateless, failed.is_none()));
         Ok(json_response(StatusCode::OK, Message::result(&id_of(request), &result)))
     }
 
@@ -182,13 +181,13 @@ impl Visit<'_> {
     async fn pages(&self, place: usize, request: &Message) -> Result<Page, Missing> {
         let (method, lists, server) = (request.method(), &self.gateway.mcp.lists, self.key(place));
         let is_whole = request.params().get("cursor").is_none();
-        let kept = lists.get(&server, method, &self.subject).filter(|_| is_whole);
+        let kept = lists.get(&server, method, &self.client.subject).filter(|_| is_whole);
         let (results, age) = if let Some(kept) = kept {
             kept
         } else {
             let results: Arc<[Fields]> = self.results(place, request).await?.into();
             if is_whole {
-                lists.keep(&server, method, &self.subject, &results);
+                lists.keep(&server, method, &self.client.subject, &results);
             }
             (results, Duration::ZERO)
         };
@@ -213,7 +212,7 @@ impl Visit<'_> {
         let mut request = request.clone();
         if leg.as_ref().is_some_and(Leg::is_stateless) {
             call::as_stateless(&mut request, "");
-        } else if self.is_stateless && leg.is_some() {
+        } else if self.client.is_stateless && leg.is_some() {
             call::as_in_a_session(&mut request);
         }
         let mut results = Vec::new();
@@ -222,7 +221,7 @@ impl Visit<'_> {
             let (response, _) = self.send(place, letter, FOR_ALL).await.map_err(Missing::Refused)?;
             if response.status() == StatusCode::NOT_FOUND && leg.as_ref().is_some_and(|leg| leg.id.is_some())
             {
-                self.gateway.mcp.keep(&self.key(place), &self.client(), None);
+                self.gateway.mcp.keep(&self.key(place), &self.session_key(), None);
                 return Err(Missing::Session);
             }
             let answer = self.answer(place, response, &request).await.map_err(Missing::Refused)?;
@@ -242,7 +241,7 @@ impl Visit<'_> {
     }
 
     /// Tells all servers the same.
-    pub(super) async fn tell_all(&self, message: &Message) -> Result<(), No> {
+    pub(super) async fn tell_all(&self, message: &Message) -> Result<(), Refusal> {
         let tell = async |place: usize| {
             let leg = self.leg(place).filter(|leg| !leg.is_stateless())?;
             let letter = self.letter(place, message.to_json().into(), Some(leg), (message.method(), None));
@@ -253,7 +252,7 @@ impl Visit<'_> {
     }
 
     /// Ends all sessions.
-    pub(super) async fn end(&self) -> Response<ReplyBody> {
+    pub(super) async fn end(&self) -> Response<Unmetered> {
         let end = async |place: usize| {
             if self.leg(place).is_some_and(|leg| leg.id.is_some()) {
                 let letter = self.bare_letter(place, Method::DELETE, (self.leg(place), None));
@@ -267,7 +266,7 @@ impl Visit<'_> {
     }
 
     /// What servers say of their own accord, in one stream.
-    pub(super) async fn listen(&self, trail: &mut Trail) -> Result<Response<ReplyBody>, No> {
+    pub(super) async fn listen(&self, trail: &mut Trail) -> Result<Response<Unmetered>, Refusal> {
         let marks = text(&self.accepted.headers, "last-event-id").and_then(Marks::read).unwrap_or_default();
         let mut sources = Vec::new();
         for place in self.served() {
@@ -299,7 +298,7 @@ impl Visit<'_> {
         &self,
         request: &Message,
         trail: &mut Trail,
-    ) -> Result<Response<ReplyBody>, No> {
+    ) -> Result<Response<Unmetered>, Refusal> {
         let mut sources = Vec::new();
         let wanted = request.params().object("notifications").unwrap_or_default();
         for place in self.allowed(request) {
@@ -353,35 +352,36 @@ impl Visit<'_> {
         marks: Marks,
         ready: Vec<u8>,
         trail: &mut Trail,
-    ) -> Result<Response<ReplyBody>, No> {
+    ) -> Result<Response<Unmetered>, Refusal> {
         if sources.is_empty() {
-            return Ok(super::wrong_method());
+            return Ok(wrong_method());
         }
         let permit = self.gateway.mcp.stream();
         let permit = permit
             .ok_or_else(|| Fault::new(StatusCode::SERVICE_UNAVAILABLE, -32_000, "too many open streams"))?;
-        (trail.status, trail.streamed) = (StatusCode::OK, true);
+        trail.streamed = true;
         let flow = Flow {
             sources,
             marks,
             ready,
             beat: Some(flow::beat()),
             lists: self.gateway.mcp.lists.clone(),
-            trail: trail.take(),
-            _admission: None,
             _permit: Some(permit),
         };
-        let mut response = Response::new(ReplyBody::Tools(Box::new(flow)));
-        super::mark_as_stream(response.headers_mut());
+        let mut response = Response::new(flow.into_body());
+        mark_as_stream(response.headers_mut());
         Ok(response)
     }
 
     /// Why there is no server to ask.
-    fn nobody(&self) -> No {
+    fn nobody(&self) -> Refusal {
         if self.route.servers.is_empty() {
-            return Refusal::NoBackend { route: self.route.name.to_string() }.into();
+            return Refusal::NoBackend { route: self.route.name.to_string() };
         }
-        No::Forbidden { what: "none of this route's servers is for you".to_owned(), scopes: Vec::new() }
+        Refusal::McpForbidden {
+            message: "none of this route's servers is for you".to_owned(),
+            scopes: Vec::new(),
+        }
     }
 
     /// Those servers that the caller may ask for this.
@@ -399,6 +399,6 @@ fn version(request: &Message, legs: &[Leg]) -> String {
 }
 
 /// The client has to begin anew (Streamable HTTP, "Session management").
-pub(super) fn ended() -> No {
+pub(super) fn ended() -> Refusal {
     Fault::new(StatusCode::NOT_FOUND, -32_001, "Session not found: begin a new one").into()
 }

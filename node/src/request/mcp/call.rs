@@ -8,7 +8,7 @@ use base64::prelude::BASE64_STANDARD as BASE64;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, header};
 use http_body_util::{BodyExt, Limited};
-use hyper::body::{Body, Incoming as IncomingBody};
+use hyper::body::Body;
 use serde_json::value::RawValue;
 use tollgate_api::edit::Segments;
 use tollgate_api::mcp::{Kind, Message, Reader, STATELESS, Subject, is_same_id};
@@ -20,6 +20,7 @@ use tollgate_upstream::body::UpstreamBody;
 
 use super::state::Leg;
 use super::visit::{SESSION, VERSION, Visit};
+use crate::request::forward::send::{self, PermitBody};
 use crate::request::refusal::Refusal;
 
 /// What all servers are asked has to be answered by then: a silent one must not hold up the others.
@@ -65,7 +66,7 @@ impl Visit<'_> {
         let mut headers = self.headers(place, leg);
         headers.insert(header::ACCEPT, BOTH);
         headers.insert(header::CONTENT_TYPE, JSON);
-        let is_stateless = leg.map_or(self.is_stateless, Leg::is_stateless);
+        let is_stateless = leg.map_or(self.client.is_stateless, Leg::is_stateless);
         if is_stateless && !self.namings[place].is_plain || leg.is_some_and(Leg::is_stateless) {
             let (method, subject) = about;
             set(&mut headers, METHOD, HeaderValue::from_str(method).ok());
@@ -141,7 +142,7 @@ impl Visit<'_> {
         place: usize,
         letter: Letter,
         within: Duration,
-    ) -> Result<(Response<IncomingBody>, String), Refusal> {
+    ) -> Result<(Response<PermitBody>, String), Refusal> {
         let letter = self.for_user(place, letter).await?;
         let endpoint = self.endpoint(place, letter.address.as_deref())?;
         let address = endpoint.address().to_owned();
@@ -150,23 +151,9 @@ impl Visit<'_> {
             .request(&endpoint)
             .map_err(|reason| Refusal::Unreachable { backend: backend(), reason })?;
         let request = self.signed(place, request, &letter.body).await?;
-        let (client, _place) = endpoint.client();
-        let now_ms = || self.gateway.elapsed_ms();
-        let answered = tokio::time::timeout(within, client.request(request)).await;
-        let (refusal, response) = match answered {
-            Ok(Ok(response)) => (None, Some(response)),
-            Ok(Err(error)) => {
-                tracing::debug!(%error, server = %self.route.servers[place].name, "no answer of a server of tools");
-                (Some(Refusal::Unreachable { backend: backend(), reason: "there is no answer" }), None)
-            }
-            Err(_) => (Some(Refusal::UpstreamTimeout { backend: backend(), timeout: within }), None),
-        };
-        if let Some(refusal) = refusal {
-            endpoint.breaker.failed(now_ms());
-            return Err(refusal);
-        }
+        let response = send::send(self.gateway, &endpoint, request, Some(within)).await;
+        let response = response.map_err(|error| error.into_refusal(backend()))?;
         endpoint.breaker.succeeded();
-        let response = response.expect("there is no refusal");
         if response.status() == StatusCode::UNAUTHORIZED {
             return Err(Refusal::NotTaken { backend: backend() }); // The gateway's key is meant, not the client's.
         }
@@ -307,7 +294,7 @@ pub(super) async fn whole<B: Body<Data = Bytes, Error: Into<BoxError>>>(body: B)
 }
 
 /// The message that answers a request, whether it comes alone or in a stream.
-pub(super) async fn answer(response: Response<IncomingBody>, id: &RawValue) -> Result<Message, String> {
+pub(super) async fn answer(response: Response<PermitBody>, id: &RawValue) -> Result<Message, String> {
     let (head, mut body) = response.into_parts();
     let is_it = |message: &Message| {
         *message.kind() == Kind::Answer && message.id().is_some_and(|other| is_same_id(other, id))

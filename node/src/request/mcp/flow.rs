@@ -7,9 +7,10 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::{BoxFuture, FutureExt as _};
 use http::{HeaderValue, Response};
-use hyper::body::{Body as _, Frame, Incoming as IncomingBody, SizeHint};
-use hyper_util::client::legacy::ResponseFuture;
+use hyper::body::{Body as _, Frame, SizeHint};
+use hyper_util::client::legacy::Error as ClientError;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::time::{Instant, Sleep};
 use tollgate_api::mcp::{Marks, Relay};
@@ -17,9 +18,9 @@ use tollgate_upstream::Endpoint;
 
 use super::call::{LAST_EVENT, Letter, is_stream};
 use super::lists::Lists;
-use crate::request::admit::Admission;
-use crate::request::stream::BrokenOff;
-use crate::telemetry::context::{End, Trail};
+use crate::request::forward::send::{self, PermitBody};
+use crate::request::stream::relay::{self, NextFrame, Unmetered};
+use crate::telemetry::context::End;
 
 /// Proxies and load balancers give up on a silent connection after a minute or so.
 const BEAT: Duration = Duration::from_secs(20);
@@ -36,8 +37,6 @@ pub(crate) struct Flow {
     pub(super) beat: Option<Pin<Box<Sleep>>>,
     /// Who says that it has something else now is asked anew.
     pub(super) lists: Lists,
-    pub(super) trail: Trail,
-    pub(super) _admission: Option<Admission>,
     pub(super) _permit: Option<OwnedSemaphorePermit>,
 }
 
@@ -57,8 +56,8 @@ pub(super) struct Source {
 
 enum State {
     /// It was asked for.
-    Opening(ResponseFuture),
-    Open(IncomingBody),
+    Opening(BoxFuture<'static, Result<Response<PermitBody>, ClientError>>),
+    Open(PermitBody),
     Waiting(Pin<Box<Sleep>>),
     /// Somebody here talks with the server, and says what the client hears.
     Told(mpsc::Receiver<Vec<u8>>),
@@ -76,7 +75,7 @@ enum Heard {
 
 impl Source {
     /// An answer that has begun.
-    pub(super) fn open(server: String, body: IncomingBody, relay: Option<Relay>) -> Self {
+    pub(super) fn open(server: String, body: PermitBody, relay: Option<Relay>) -> Self {
         Self { place: 0, server, last_event: None, state: State::Open(body), relay, again: None }
     }
 
@@ -131,7 +130,7 @@ impl Source {
     }
 
     /// A server that has no such stream says so with its status.
-    fn opened(&mut self, response: Response<IncomingBody>) -> Heard {
+    fn opened(&mut self, response: Response<PermitBody>) -> Heard {
         let (head, body) = response.into_parts();
         if head.status.is_success() && is_stream(&head.headers) {
             self.state = State::Open(body);
@@ -150,7 +149,7 @@ impl Source {
             if let Some(id) = self.last_event.as_ref().and_then(|id| HeaderValue::from_str(id).ok()) {
                 request.headers_mut().insert(LAST_EVENT, id);
             }
-            Some(endpoint.client().0.request(request))
+            Some(send::start(endpoint, request).boxed())
         });
         self.state = asked.map_or(State::Over, State::Opening);
         Heard::More
@@ -166,11 +165,16 @@ impl Source {
 }
 
 impl Flow {
-    /// What comes next.
-    pub(crate) fn poll(
-        &mut self,
-        context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, BrokenOff>>> {
+    pub(super) fn into_body(self) -> Unmetered {
+        Unmetered::Stream(relay::Source::Mcp(Box::new(self)))
+    }
+
+    /// The number of progress notifications relayed so far.
+    pub(crate) fn progress_notifications(&self) -> u64 {
+        self.sources.iter().filter_map(|source| source.relay.as_ref()).map(|relay| relay.progress).sum()
+    }
+
+    pub(crate) fn poll(&mut self, context: &mut Context<'_>) -> NextFrame {
         let mut are_over = true;
         for at in 0..self.sources.len() {
             while self.ready.is_empty() {
@@ -181,10 +185,7 @@ impl Flow {
                         Err(broken) => return Poll::Ready(Some(Err(broken))),
                     },
                     Poll::Ready(Heard::More) => {}
-                    Poll::Ready(Heard::BrokenOff) => {
-                        self.trail.end = End::UpstreamCut;
-                        return Poll::Ready(Some(Err(BrokenOff)));
-                    }
+                    Poll::Ready(Heard::BrokenOff) => return Poll::Ready(Some(Err(End::UpstreamCut))),
                     Poll::Ready(Heard::Over) => break,
                     Poll::Pending => {
                         are_over = false;
@@ -197,8 +198,6 @@ impl Flow {
             return Poll::Ready(Some(Ok(self.due())));
         }
         if are_over {
-            self.trail.end = End::Whole;
-            self.count();
             return Poll::Ready(None);
         }
         let Some(beat) = &mut self.beat else { return Poll::Pending };
@@ -210,20 +209,15 @@ impl Flow {
     }
 
     /// Bytes that go on as they are, if these do.
-    fn take(&mut self, at: usize, frame: Frame<Bytes>) -> Result<Option<Frame<Bytes>>, BrokenOff> {
+    fn take(&mut self, at: usize, frame: Frame<Bytes>) -> Result<Option<Frame<Bytes>>, End> {
         let Some(relay) = &mut self.sources[at].relay else {
-            self.trail.reply_bytes += frame.data_ref().map_or(0, |data| data.len() as u64);
             self.heard();
-            if self.is_end_stream() {
-                self.trail.end = End::Whole;
-            }
             return Ok(Some(frame));
         };
         let Ok(chunk) = frame.into_data() else { return Ok(None) };
         relay.feed(&chunk, &mut self.marks, &mut self.ready).map_err(|malformed| {
             tracing::warn!(error = %malformed.message, "a server of tools sent what can't be read");
-            self.trail.end = End::UpstreamBroken;
-            BrokenOff
+            End::UpstreamBroken
         })?;
         let source = &mut self.sources[at];
         if source.relay.as_mut().is_some_and(|relay| std::mem::take(&mut relay.has_changed)) {
@@ -235,20 +229,9 @@ impl Flow {
         Ok(None)
     }
 
-    fn count(&mut self) {
-        let progress =
-            self.sources.iter().filter_map(|source| source.relay.as_ref()).map(|relay| relay.progress);
-        let progress = progress.sum();
-        if let Some(said) = &mut self.trail.tools {
-            said.progress = progress;
-        }
-    }
-
     fn due(&mut self) -> Frame<Bytes> {
         self.heard();
-        let chunk = Bytes::from(std::mem::take(&mut self.ready));
-        self.trail.reply_bytes += chunk.len() as u64;
-        Frame::data(chunk)
+        Frame::data(Bytes::from(std::mem::take(&mut self.ready)))
     }
 
     fn heard(&mut self) {

@@ -5,9 +5,10 @@ use serde_json::{Value, json};
 use tollgate_api::mcp::{Fields, Message, STATELESS, WITH_SESSIONS};
 
 use super::call::{self, FOR_ALL};
-use super::no::id_of;
+use super::response::id_of;
 use super::state::Leg;
 use super::visit::{SESSION, VERSION, Visit, text};
+use crate::request::forward::send::PermitBody;
 use crate::request::refusal::Refusal;
 
 /// What a server said of itself, or why not.
@@ -29,7 +30,7 @@ impl Visit<'_> {
             return Ok(Some(leg.clone()));
         }
         // One that was away when the client's session began gets one of the gateway's.
-        if !self.is_stateless && self.session.is_none() {
+        if !self.client.is_stateless && self.client.session.is_none() {
             return Ok(None);
         }
         let state = &self.gateway.mcp;
@@ -41,9 +42,9 @@ impl Visit<'_> {
         if is_stateless {
             let of_client =
                 Leg { server, id: None, version: Some(STATELESS.to_owned()), address: String::new() };
-            return Ok(Some(of_client).filter(|_| !self.is_stateless));
+            return Ok(Some(of_client).filter(|_| !self.client.is_stateless));
         }
-        if let Some(leg) = state.kept(&server, &self.client()) {
+        if let Some(leg) = state.kept(&server, &self.session_key()) {
             return Ok(Some(leg));
         }
         match self.meet(place).await {
@@ -55,7 +56,8 @@ impl Visit<'_> {
 
     /// A session of the gateway's own, for a client that knows none. What the client can be asked counts in it.
     pub(super) async fn meet(&self, place: usize) -> Greeted {
-        let capabilities: Value = serde_json::from_str(&self.capabilities).unwrap_or_else(|_| json!({}));
+        let capabilities: Value =
+            serde_json::from_str(&self.client.capabilities).unwrap_or_else(|_| json!({}));
         let params = json!({
             "protocolVersion": WITH_SESSIONS[0],
             "capabilities": capabilities,
@@ -68,7 +70,7 @@ impl Visit<'_> {
         let about = ("notifications/initialized", None);
         let letter = self.letter(place, told_so.to_vec().into(), Some(&leg), about);
         self.send(place, letter, FOR_ALL).await.map_err(Unmet::Refused)?;
-        self.gateway.mcp.keep(&self.key(place), &self.client(), Some(leg.clone()));
+        self.gateway.mcp.keep(&self.key(place), &self.session_key(), Some(leg.clone()));
         Ok((leg, told))
     }
 
@@ -138,7 +140,7 @@ impl Visit<'_> {
     pub(super) async fn answer(
         &self,
         place: usize,
-        response: http::Response<hyper::body::Incoming>,
+        response: http::Response<PermitBody>,
         request: &Message,
     ) -> Result<Message, Refusal> {
         let id = id_of(request);
@@ -158,8 +160,8 @@ impl Visit<'_> {
     }
 
     /// Clients that can be asked the same share a session of theirs.
-    pub(super) fn client(&self) -> String {
-        format!("{} {}", self.subject, self.capabilities)
+    pub(super) fn session_key(&self) -> String {
+        format!("{} {}", self.client.subject, self.client.capabilities)
     }
 
     /// What a server is known by on this node, whichever route leads to it.

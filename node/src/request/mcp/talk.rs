@@ -10,9 +10,9 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use crate::request::forward::send::{self, PermitBody};
 use http::Response;
 use http_body_util::BodyExt;
-use hyper::body::Incoming as IncomingBody;
 use serde_json::json;
 use serde_json::value::RawValue;
 use tokio::sync::mpsc;
@@ -20,8 +20,8 @@ use tollgate_api::mcp::{Block, Fault, Fields, Kind, Message, REFUSED, Reader, Re
 use tollgate_upstream::Endpoint;
 
 use super::call::{self, Letter, is_stream};
-use super::no::id_of;
 use super::questions::Questions;
+use super::response::id_of;
 
 /// People think before they answer.
 const THINKING: Duration = Duration::from_mins(10);
@@ -51,13 +51,13 @@ type Seal = Box<dyn Fn(&[Box<RawValue>]) -> String + Send + Sync>;
 
 /// The messages of one answer.
 struct Heard {
-    body: IncomingBody,
+    body: PermitBody,
     reader: Option<Reader>,
     messages: VecDeque<Message>,
 }
 
 impl Heard {
-    fn new(response: Response<IncomingBody>) -> Self {
+    fn new(response: Response<PermitBody>) -> Self {
         let (head, body) = response.into_parts();
         let reader = is_stream(&head.headers).then(Reader::default);
         Self { body, reader, messages: VecDeque::new() }
@@ -84,7 +84,7 @@ impl Heard {
 
 impl Talk {
     /// With a client that has a session. Its answers come through `questions`.
-    pub(super) async fn with_session(mut self, first: Response<IncomingBody>, questions: Questions) {
+    pub(super) async fn with_session(mut self, first: Response<PermitBody>, questions: Questions) {
         let mut response = first;
         for _ in 0..MOST_ROUNDS {
             let Some(answer) = self.hear_out(response).await else { return };
@@ -113,7 +113,7 @@ impl Talk {
     }
 
     /// Notices on the way, then the answer.
-    async fn hear_out(&mut self, response: Response<IncomingBody>) -> Option<Message> {
+    async fn hear_out(&mut self, response: Response<PermitBody>) -> Option<Message> {
         let mut heard = Heard::new(response);
         while let Some(message) = heard.next().await {
             if *message.kind() == Kind::Answer {
@@ -153,7 +153,7 @@ impl Talk {
     }
 
     /// With a client that has none. What it was asked before is answered for it.
-    pub(super) async fn without_session(mut self, first: Response<IncomingBody>, given: Given) {
+    pub(super) async fn without_session(mut self, first: Response<PermitBody>, given: Given) {
         let mut heard = Heard::new(first);
         let mut asked = 0;
         while let Some(message) = heard.next().await {
@@ -195,9 +195,9 @@ impl Talk {
         let _nobody_waits_for_it = self.send(&letter).await;
     }
 
-    async fn send(&self, letter: &Letter) -> Option<Response<IncomingBody>> {
+    async fn send(&self, letter: &Letter) -> Option<Response<PermitBody>> {
         let request = letter.request(&self.endpoint).ok()?;
-        let asked = self.endpoint.client().0.request(request);
+        let asked = send::start(&self.endpoint, request);
         tokio::time::timeout(call::FOR_ONE, asked).await.ok()?.ok()
     }
 

@@ -1,7 +1,5 @@
 //! One client at the servers of a route: who it is, which of them it sees, and what it may ask them for.
 
-use std::sync::Arc;
-
 use http::HeaderMap;
 use serde_json::Value;
 use tollgate_api::mcp::{
@@ -9,23 +7,27 @@ use tollgate_api::mcp::{
 };
 use tollgate_crds::{McpAsked, McpCaller, McpRoute, McpServer, Verdict};
 
-use super::no::No;
 use super::state::{Leg, Session};
 use crate::request::accept::Accepted;
 use crate::request::gateway::Gateway;
+use crate::request::refusal::Refusal;
 use crate::request::route::Plan;
 
 pub(super) const SESSION: &str = "mcp-session-id";
 pub(super) const VERSION: &str = "mcp-protocol-version";
 
-/// See the file's purpose.
-pub(super) struct Visit<'g> {
-    pub(super) gateway: &'g Gateway,
-    /// Its rule is that of the server that is called.
-    pub(super) plan: Plan,
-    pub(super) route: Arc<McpRoute>,
-    pub(super) namings: Vec<Naming>,
-    pub(super) accepted: Accepted,
+/// One client's request to the servers of an MCPRoute.
+pub(super) struct Visit<'a> {
+    pub(super) gateway: &'a Gateway,
+    pub(super) plan: &'a Plan,
+    pub(super) accepted: &'a Accepted,
+    pub(super) route: &'a McpRoute,
+    pub(super) namings: &'a [Naming],
+    pub(super) client: &'a Client,
+}
+
+/// What is known about the MCP client.
+pub(super) struct Client {
     /// Who a session belongs to.
     pub(super) subject: String,
     pub(super) session: Option<Session>,
@@ -55,11 +57,11 @@ fn use_of(list: &str) -> &'static str {
     }
 }
 
-impl Visit<'_> {
+impl Client {
     /// Whether the client has anything that a session would know.
-    pub(super) fn look_at(&mut self, message: &Message) {
+    pub(super) fn look_at(&mut self, message: &Message, headers: &HeaderMap) {
         let said = message.params().object("_meta").and_then(|meta| meta.text(VERSION_META));
-        let header = text(&self.accepted.headers, VERSION);
+        let header = text(headers, VERSION);
         let version = said.as_deref().or(header);
         self.is_stateless = self.session.is_none() && version.is_some_and(is_stateless);
         let meta = message.params().object("_meta").unwrap_or_default();
@@ -68,6 +70,16 @@ impl Visit<'_> {
             None => meta.get(CAPABILITIES_META).map(ToString::to_string).unwrap_or_default(),
         };
         self.capabilities = if said == "{}" { String::new() } else { said };
+        if matches!(message.kind(), Kind::Request { .. }) && message.method() == "initialize" {
+            self.session = None; // It starts a new session.
+        }
+    }
+}
+
+impl Visit<'_> {
+    /// Whether the route has one server, whose names and messages pass unchanged.
+    pub(super) fn is_plain(&self) -> bool {
+        self.namings.first().is_some_and(|naming| naming.is_plain)
     }
 
     /// The servers that this client sees, by their places.
@@ -104,7 +116,12 @@ impl Visit<'_> {
     }
 
     /// Whether the caller may ask a server for this.
-    pub(super) fn may(&self, place: usize, message: &Message, inner: Option<&Subject>) -> Result<(), No> {
+    pub(super) fn may(
+        &self,
+        place: usize,
+        message: &Message,
+        inner: Option<&Subject>,
+    ) -> Result<(), Refusal> {
         let asks = *message.kind() != Kind::Answer; // Who was asked may answer.
         let Some(authorization) = self.route.authorization.as_ref().filter(|_| asks) else { return Ok(()) };
         let params = message.params();
@@ -126,7 +143,10 @@ impl Visit<'_> {
         }
         let scopes = authorization.missing_scopes(&caller, &asked).into_iter().map(str::to_owned).collect();
         let about = tool.map_or_else(String::new, |tool| format!(" for the tool {tool}"));
-        Err(No::Forbidden { what: format!("you may not ask {server} for {method}{about}"), scopes })
+        Err(Refusal::McpForbidden {
+            message: format!("you may not ask {server} for {method}{about}"),
+            scopes,
+        })
     }
 
     /// Whether a list shows this entry of a server.
@@ -154,7 +174,7 @@ impl Visit<'_> {
     /// The client's session with a server.
     pub(super) fn leg(&self, place: usize) -> Option<&Leg> {
         let server = &self.route.servers[place].name;
-        self.session.as_ref()?.legs.iter().find(|leg| leg.server == *server)
+        self.client.session.as_ref()?.legs.iter().find(|leg| leg.server == *server)
     }
 
     fn caller(&self) -> McpCaller<'_> {

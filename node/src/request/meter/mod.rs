@@ -47,6 +47,13 @@ pub(crate) struct Counted {
     pub(crate) certainty: Certainty,
 }
 
+impl Counted {
+    /// The usage of an HTTPRoute request or an MCP tool call: one request, no tokens.
+    pub(crate) fn no_tokens() -> Self {
+        Self { usage: Usage::default(), aside: Aside::default(), certainty: Certainty::Reported }
+    }
+}
+
 /// What passed: the provider's figures, or a count of what passed where it gave none.
 ///
 /// `request_bytes` bounds the input, unless it has sound or images; a chunk that carried output was at least one token.

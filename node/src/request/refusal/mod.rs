@@ -12,6 +12,7 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Response, StatusCode, header};
 use tollgate_api::endpoint::Dialect;
 use tollgate_api::error::{ApiError, ErrorKind, Malformed, Untranslatable};
+use tollgate_api::mcp::Fault;
 use tollgate_crds::Barred;
 use tollgate_runtime::clock;
 
@@ -119,6 +120,19 @@ pub(crate) enum Refusal {
     BadQuery(ApiError),
     /// The upstream began a stream, and the first that it said was an error.
     FailedAtOnce(ApiError),
+    /// An MCP message is invalid, or names something that does not exist.
+    Mcp(Box<Fault>),
+    /// An MCPRoute's authorization rules deny the message. A token with `scopes` would be allowed.
+    McpForbidden {
+        message: String,
+        scopes: Vec<String>,
+    },
+}
+
+impl From<Fault> for Refusal {
+    fn from(fault: Fault) -> Self {
+        Self::Mcp(Box::new(fault))
+    }
 }
 
 impl From<Unpaid> for Refusal {
@@ -211,6 +225,8 @@ impl Refusal {
             Self::Upstream { .. } => "upstream_error",
             Self::BadQuery(_) => "bad_query",
             Self::FailedAtOnce(_) => "failed_at_once",
+            Self::Mcp(_) => "mcp_fault",
+            Self::McpForbidden { .. } => "forbidden",
         }
     }
 
@@ -238,6 +254,8 @@ impl Refusal {
             | Self::NotTaken { .. }
             | Self::NoToken
             | Self::BadToken { .. }
+            | Self::Mcp(_)
+            | Self::McpForbidden { .. }
             | Self::BadQuery(_) => Retry::Never,
             Self::BodyTimeout { .. }
             | Self::BrokenBody { .. }
@@ -289,6 +307,8 @@ impl Refusal {
             | Self::NoEndpoint { .. }
             | Self::UpstreamTimeout { .. }
             | Self::BrokenAnswer { .. }
+            | Self::Mcp(_)
+            | Self::McpForbidden { .. }
             | Self::Upstream { .. } => error,
         }
     }
@@ -314,7 +334,8 @@ impl Refusal {
             | Self::ExpiredKey { .. }
             | Self::NoToken
             | Self::BadToken { .. } => (Code::UNAUTHORIZED, Kind::Authentication),
-            Self::Barred { .. } => (Code::FORBIDDEN, Kind::Permission),
+            Self::Barred { .. } | Self::McpForbidden { .. } => (Code::FORBIDDEN, Kind::Permission),
+            Self::Mcp(fault) => (fault.status, Kind::InvalidRequest),
             Self::Busy { .. } | Self::NoRoom { .. } | Self::NoKeySet { .. } | Self::NoEndpoint { .. } => {
                 (Code::SERVICE_UNAVAILABLE, Kind::Overloaded)
             }
@@ -397,6 +418,8 @@ impl Refusal {
             }
             Self::Upstream { status, .. } => format!("the backend refused with status {status}"),
             Self::BadQuery(error) | Self::FailedAtOnce(error) => error.message.clone(),
+            Self::Mcp(fault) => fault.message.clone(),
+            Self::McpForbidden { message, .. } => message.clone(),
         }
     }
 }

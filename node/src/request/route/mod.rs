@@ -1,46 +1,131 @@
-//! route: which rule serves this model, and which backends may be tried for it?
+//! Route: finds the rule that serves a request, and checks that the caller may use it.
 
 pub(super) mod models;
 
 use std::sync::Arc;
 
+use tollgate_api::endpoint::Endpoint;
 use tollgate_api::terms::Terms;
-use tollgate_crds::Rule;
+use tollgate_crds::{Access, HttpAsked, HttpFound, HttpRule, McpPlace, Rule};
 
-use super::accept::Accepted;
+use super::accept::{Accepted, Kind, Reading, path};
+use super::gateway::Gateway;
 use super::identify::Caller;
+use super::mcp::McpRequest;
 use super::refusal::Refusal;
 use crate::config::Active;
 use crate::telemetry::context::Trail;
 
-/// What a request will try.
+/// The rule whose backends a request will try, and for whom.
 pub(crate) struct Plan {
     pub(crate) config: Arc<Active>,
     pub(crate) rule: Arc<Rule>,
     pub(crate) caller: Caller,
-    /// What the client asks to be billed by beside the model.
+    /// The billing options that the client requested, such as a service tier.
     pub(crate) terms: Terms,
+    /// Budgets and the ledger ignore redirects, and MCP messages other than tool calls.
+    pub(crate) is_free: bool,
 }
 
-/// The rule by host, model and headers. Whoever follows it has seen to what its callers have to prove.
-pub(crate) fn rule<'c>(config: &'c Active, accepted: &Accepted) -> Option<&'c Arc<Rule>> {
-    let Accepted { host, door, peek, headers, .. } = accepted;
-    config.snapshot.routes.find_guarded((*door)?, host, &peek.model, headers)
+/// What the forward step needs besides the plan, for each kind of request.
+pub(crate) enum Destination {
+    Model(Endpoint),
+    Http(HttpFound),
+    Mcp(Box<McpRequest>),
 }
 
-/// Follows the rule whose guard let the caller in.
-pub(crate) fn plan(
-    config: &Arc<Active>,
+/// A request with its plan: the input of the admit and forward steps.
+#[derive(Clone, Copy)]
+pub(crate) struct Routed<'a> {
+    pub(crate) gateway: &'a Gateway,
+    pub(crate) plan: &'a Plan,
+    pub(crate) accepted: &'a Accepted,
+}
+
+/// A rule that matches a request.
+pub(crate) enum Matched {
+    Model(Endpoint, Arc<Rule>),
+    /// A rule of an HTTPRoute or an MCPRoute.
+    Http(HttpFound),
+}
+
+impl Matched {
+    /// The authentication that the rule requires.
+    pub(crate) fn access(&self) -> Option<&Arc<Access>> {
+        self.rule().access.as_ref()
+    }
+
+    fn rule(&self) -> &Arc<Rule> {
+        match self {
+            Self::Model(_, rule) => rule,
+            Self::Http(found) => &found.rule.rule,
+        }
+    }
+}
+
+/// Finds the rule for a request. Authenticate the client before using it.
+pub(crate) fn find(config: &Active, accepted: &Accepted) -> Option<Matched> {
+    let Accepted { kind, host, door, peek, method, uri, headers, .. } = accepted;
+    let door = (*door)?;
+    if let Kind::Model(endpoint) = *kind {
+        let rule = config.snapshot.routes.find_guarded(door, host, &peek.model, headers)?;
+        return Some(Matched::Model(endpoint, Arc::clone(rule)));
+    }
+    let query = uri.query().unwrap_or_default();
+    let find = |path| config.snapshot.http.find(&HttpAsked { host, door, method, path, query, headers });
+    let found = find(uri.path())?;
+    // An upstream may decode an escaped slash. That must not lead to a path that another rule protects.
+    let decoded = path::with_slashes(uri.path());
+    let is_same = |path| find(path).is_some_and(|other| Arc::ptr_eq(&other.rule, &found.rule));
+    decoded.as_deref().is_none_or(is_same).then(|| Matched::Http(found))
+}
+
+/// Makes the plan from the rule that the caller was authenticated for.
+pub(crate) async fn plan(
+    reading: Reading<'_>,
     mut caller: Caller,
-    accepted: &Accepted,
+    accepted: &mut Accepted,
     trail: &mut Trail,
-) -> Result<Plan, Refusal> {
-    let rule =
-        caller.rule.take().ok_or_else(|| Refusal::UnknownModel { model: accepted.peek.model.clone() })?;
+) -> Result<(Plan, Destination), Refusal> {
+    let matched = caller.rule.take().ok_or_else(|| not_found(accepted))?;
+    let rule = Arc::clone(matched.rule());
     trail.routed(&rule);
     caller.may_call(&rule, &accepted.peek.model)?;
-    if rule.candidates.is_empty() {
-        return Err(Refusal::NoBackend { route: rule.route.to_string() });
+    let config = Arc::clone(reading.config);
+    let mut plan = Plan { config, rule, caller, terms: accepted.peek.terms, is_free: false };
+    let no_backend = |plan: &Plan| Refusal::NoBackend { route: plan.rule.route.to_string() };
+    let destination = match matched {
+        Matched::Model(endpoint, _) => Destination::Model(endpoint),
+        Matched::Http(found) if accepted.kind == Kind::Mcp => {
+            // Claims that authentication added as headers can select a rule of another kind.
+            let Some(McpPlace::Servers(route)) = &found.rule.mcp else { return Err(not_found(accepted)) };
+            let request =
+                Box::pin(McpRequest::read(reading.gateway, route, &mut plan, accepted, trail)).await?;
+            return Ok((plan, Destination::Mcp(Box::new(request))));
+        }
+        Matched::Http(found) => {
+            plan.is_free = found.rule.redirect.is_some();
+            if !plan.is_free && picks_invalid_backend(&found.rule) {
+                return Err(no_backend(&plan));
+            }
+            Destination::Http(found)
+        }
+    };
+    if !plan.is_free && plan.rule.candidates.is_empty() {
+        return Err(no_backend(&plan));
     }
-    Ok(Plan { config: Arc::clone(config), rule, caller, terms: accepted.peek.terms })
+    Ok((plan, destination))
+}
+
+fn not_found(accepted: &Accepted) -> Refusal {
+    match accepted.kind {
+        Kind::Model(_) => Refusal::UnknownModel { model: accepted.peek.model.clone() },
+        Kind::Http | Kind::Mcp => Refusal::UnknownPath { path: accepted.uri.path().to_owned() },
+    }
+}
+
+/// Gateway API, `HTTPRouteRule.backendRefs`: an invalid backend keeps its share of the requests, and they fail.
+fn picks_invalid_backend(http: &HttpRule) -> bool {
+    let weights: u32 = http.rule.candidates.iter().map(|candidate| candidate.weight).sum();
+    http.lost > 0 && rand::random_range(0..weights.saturating_add(http.lost)) < http.lost
 }

@@ -3,25 +3,24 @@
 use bytes::Bytes;
 use http::{HeaderValue, Response, header};
 use tollgate_api::endpoint::Dialect;
-use tollgate_crds::{Door, Holder};
+use tollgate_crds::Holder;
 
-use crate::config::Active;
-use crate::request::accept::{self, Incoming};
-use crate::request::gateway::Gateway;
+use crate::request::accept::{self, Incoming, Reading};
 use crate::request::identify;
 use crate::request::refusal::Refusal;
 use crate::request::stream::ReplyBody;
 
 /// Lists the models, or describes `one`.
 pub(crate) async fn list(
-    gateway: &Gateway,
-    (config, door): (&Active, Option<Door>),
+    Reading { gateway, config, door }: Reading<'_>,
     incoming: Incoming,
-    (dialect, one): (Dialect, Option<&str>),
+    dialect: Dialect,
+    one: Option<&str>,
 ) -> Result<Response<ReplyBody>, Refusal> {
     let (head, _body) = incoming.request.into_parts();
     let holder = identify::may_enter(&gateway.key_sets, config, door, (&head.headers, &head.uri)).await?;
-    let models = door.map(|door| config.snapshot.routes.models(door, &accept::host(&head)));
+    let models =
+        door.map(|door| config.snapshot.routes.models(door, &accept::host_of(&head.uri, &head.headers)));
     let mut models = models.unwrap_or_default();
     if let Some(Holder { consumer, allowed, .. }) = holder {
         let all = [Some(&consumer.allowed), allowed.as_deref()];

@@ -3,17 +3,19 @@
 use std::task::{Context, Poll};
 
 use http::{HeaderMap, HeaderName, HeaderValue, Response, header};
-use tollgate_api::exchange::Mode;
+use tollgate_api::exchange::{Mode, Seen};
 use tollgate_crds::{Cost, CostFacts};
 use tollgate_ratelimit::Certainty;
 use tollgate_ratelimit::money::format_usd;
 
 use super::accept::LONGEST_MODEL;
-use super::admit::Admission;
 use super::admit::Funds;
+use super::admit::{Admission, Work};
 use super::forward::Content;
 use super::gateway::Gateway;
-use super::meter::{self, Metered};
+use super::meter::{self, Counted, Metered};
+use super::refusal::Refusal;
+use super::stream::relay::{Relay, Unmetered};
 use super::stream::{Flow, ReplyBody};
 use super::translate::hop;
 use crate::telemetry::context::{End, Trail};
@@ -67,7 +69,53 @@ pub(crate) fn when_done(
     response
 }
 
+/// The same for an HTTPRoute request or an MCP message, which counts as one request without tokens.
+pub(crate) fn unmetered(
+    forwarded: Result<Response<Unmetered>, Refusal>,
+    mut admission: Admission,
+    trail: &mut Trail,
+) -> Result<Response<ReplyBody>, Refusal> {
+    let response = forwarded.inspect_err(|refusal| {
+        // A request that the upstream may have run is charged. Any other counts only toward request limits.
+        let never_ran = matches!(
+            refusal,
+            Refusal::Unreachable { .. } | Refusal::NoEndpoint { .. } | Refusal::NotTaken { .. }
+        );
+        if never_ran || !admission.has_worked() {
+            admission.failed(Work::Refused);
+        }
+    })?;
+    trail.status = response.status();
+    let mut settling = Settling { admission: Some(admission), trail: trail.take() };
+    Ok(response.map(|body| match body {
+        Unmetered::Complete(body) => {
+            let trail = settling.trail();
+            (trail.end, trail.reply_bytes) = (End::Whole, body.len() as u64);
+            ReplyBody::whole(body)
+        }
+        Unmetered::Stream(source) => ReplyBody::Relay(Box::new(Relay::new(source, settling))),
+        Unmetered::Tunnel(tunnel) => {
+            tokio::spawn(tunnel.run(settling));
+            ReplyBody::pieces(Vec::new())
+        }
+    }))
+}
+
+impl Drop for Settling {
+    /// A metered response is always finished before this.
+    fn drop(&mut self) {
+        self.finish_unmetered();
+    }
+}
+
 impl Settling {
+    /// Settles a request that has no tokens. Only the first call counts.
+    pub(crate) fn finish_unmetered(&mut self) {
+        if let Some(mut admission) = self.admission.take() {
+            self.trail.cost_nano_usd = admission.settle(Counted::no_tokens(), &Seen::default());
+        }
+    }
+
     /// The request's trail, for what the rest of the answer adds to it.
     pub(crate) fn trail(&mut self) -> &mut Trail {
         &mut self.trail

@@ -9,7 +9,6 @@ pub(super) mod tunnel;
 pub(super) mod waiting;
 
 use std::collections::VecDeque;
-use std::fmt;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Instant;
@@ -22,14 +21,13 @@ use tollgate_api::exchange::{ClientStream, Mode};
 use tollgate_upstream::answer::Answer;
 
 use super::admit::Funds;
-use super::mcp;
 use super::meter::{self, Metered};
 use super::settle::Settling;
 use crate::telemetry::context::End;
 use gather::Gather;
 use keep_alive::KeepAlive;
 use patience::Patience;
-use relay::Passing;
+use relay::Relay;
 use waiting::Waiting;
 
 /// What a client is sent.
@@ -40,10 +38,8 @@ pub(crate) enum ReplyBody {
     Waiting(Box<Waiting>),
     /// It is still coming.
     Flow(Box<Flow>),
-    /// It is passed on as it comes.
-    Passing(Box<Passing>),
-    /// Servers of tools say it.
-    Tools(Box<mcp::Flow>),
+    /// The response to an HTTPRoute request or an MCP message.
+    Relay(Box<Relay>),
 }
 
 /// An answer on its way through.
@@ -71,16 +67,9 @@ enum State {
 }
 
 /// Cuts the client's connection: a tidy end would pass for a whole answer.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("the upstream response was interrupted")]
 pub(crate) struct BrokenOff;
-
-impl fmt::Display for BrokenOff {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("the upstream's answer broke off")
-    }
-}
-
-impl std::error::Error for BrokenOff {}
 
 impl ReplyBody {
     /// A body that is here already.
@@ -294,8 +283,7 @@ impl Body for ReplyBody {
                 }))
             }
             Self::Flow(flow) => flow.poll_chunk(context),
-            Self::Passing(passing) => passing.poll(context),
-            Self::Tools(flow) => flow.poll(context),
+            Self::Relay(relay) => relay.poll(context),
         }
     }
 
@@ -304,8 +292,7 @@ impl Body for ReplyBody {
             Self::Known { pieces, .. } => pieces.is_empty(),
             Self::Waiting(_) => false,
             Self::Flow(flow) => flow.state == State::Ended && flow.ready.is_empty(),
-            Self::Passing(passing) => passing.is_end_stream(),
-            Self::Tools(flow) => flow.is_end_stream(),
+            Self::Relay(relay) => relay.is_end_stream(),
         }
     }
 
@@ -319,8 +306,7 @@ impl Body for ReplyBody {
                 }),
                 Mode::Collect | Mode::Gather | Mode::Stream => SizeHint::default(),
             },
-            Self::Passing(passing) => passing.size_hint(),
-            Self::Tools(flow) => flow.size_hint(),
+            Self::Relay(relay) => relay.size_hint(),
         }
     }
 }

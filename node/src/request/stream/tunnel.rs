@@ -1,56 +1,58 @@
-//! A connection that goes over to another protocol, such as WebSocket (RFC 9110, section 7.8): from then on bytes pass both ways until
-//! one side ends.
+//! Protocol upgrades such as WebSocket (RFC 9110, section 7.8). After the handshake, bytes are copied in both directions
+//! until one side closes.
 
 use http::request::Parts;
-use http::{HeaderMap, HeaderValue, Response, StatusCode, header};
-use hyper::body::Incoming as IncomingBody;
+use http::{HeaderMap, HeaderValue, header};
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
 use tokio::io::copy_bidirectional;
+use tollgate_upstream::ways::Seated;
 
-use crate::telemetry::context::{End, Trail};
+use crate::request::settle::Settling;
+use crate::telemetry::context::End;
 
-/// What a client asked for.
+/// A client's request to switch protocols.
 pub(crate) struct Upgrade {
     client: OnUpgrade,
     protocol: HeaderValue,
 }
 
+/// An upgrade that the upstream accepted.
+pub(crate) struct Tunnel {
+    client: OnUpgrade,
+    upstream: OnUpgrade,
+    seated: Seated,
+}
+
 impl Upgrade {
-    /// None: it asked for nothing of the kind.
+    /// Takes the upgrade out of a request, if it asks for one.
     pub(crate) fn asked(head: &mut Parts) -> Option<Self> {
         let protocol = head.headers.get(header::UPGRADE)?.clone();
         let client = head.extensions.remove::<OnUpgrade>()?;
         Some(Self { client, protocol })
     }
 
-    /// Goes with the request or the answer, whose other headers for one hop end here.
+    /// Adds the upgrade headers, which were removed with the other hop-by-hop headers.
     pub(crate) fn write(&self, headers: &mut HeaderMap) {
         headers.insert(header::CONNECTION, HeaderValue::from_static("Upgrade"));
         headers.insert(header::UPGRADE, self.protocol.clone());
     }
 
-    /// Carries both ways what follows the answer, if the upstream agreed. `held` is what the request keeps from others.
-    pub(crate) fn begin(
-        self,
-        response: &mut Response<IncomingBody>,
-        (trail, held): (Trail, impl Send + 'static),
-    ) {
-        let upstream = hyper::upgrade::on(response);
-        tokio::spawn(async move {
-            let (_until_it_ends, mut trail) = (held, trail); // Dropped, it is written.
-            trail.end = End::UpstreamCut;
-            if let (Ok(client), Ok(upstream)) = tokio::join!(self.client, upstream) {
-                let (mut client, mut upstream) = (TokioIo::new(client), TokioIo::new(upstream));
-                let carried = copy_bidirectional(&mut client, &mut upstream).await;
-                trail.reply_bytes = carried.map_or(0, |(_, to_client)| to_client);
-                trail.end = End::Whole;
-            }
-        });
+    pub(crate) fn accepted(self, upstream: OnUpgrade, seated: Seated) -> Box<Tunnel> {
+        Box::new(Tunnel { client: self.client, upstream, seated })
     }
+}
 
-    /// Whether an upstream agreed.
-    pub(crate) fn is_taken(response: &Response<IncomingBody>) -> bool {
-        response.status() == StatusCode::SWITCHING_PROTOCOLS
+impl Tunnel {
+    /// Copies bytes until the connection ends, then settles the request.
+    pub(crate) async fn run(self, mut settling: Settling) {
+        let Self { client, upstream, seated: _seated } = self;
+        let trail = settling.trail();
+        trail.end = End::UpstreamCut;
+        if let (Ok(client), Ok(upstream)) = tokio::join!(client, upstream) {
+            let copied = copy_bidirectional(&mut TokioIo::new(client), &mut TokioIo::new(upstream)).await;
+            trail.reply_bytes = copied.map_or(0, |(_, to_client)| to_client);
+            trail.end = End::Whole;
+        }
     }
 }

@@ -11,6 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Response, StatusCode, header};
 use tokio::sync::SetOnce;
+use tollgate_api::endpoint::Endpoint;
 use tollgate_api::error::{ApiError, ErrorKind};
 use tollgate_api::exchange::ClientStream;
 
@@ -21,7 +22,7 @@ use crate::request::admit::Admission;
 use crate::request::forward::{self, Failover};
 use crate::request::gateway::Gateway;
 use crate::request::refusal::Refusal;
-use crate::request::route::Plan;
+use crate::request::route::{Plan, Routed};
 use crate::request::{meter, settle};
 use crate::telemetry::context::Trail;
 
@@ -30,6 +31,14 @@ use crate::telemetry::context::Trail;
 const MAX_HEADER_DELAY: Duration = Duration::from_secs(25);
 
 type Forwarding = Pin<Box<dyn Future<Output = (Result<Response<ReplyBody>, Refusal>, Trail)> + Send>>;
+
+/// A streamed model call that has its reservation.
+pub(in crate::request) struct Admitted {
+    pub(in crate::request) plan: Plan,
+    pub(in crate::request) accepted: Accepted,
+    pub(in crate::request) endpoint: Endpoint,
+    pub(in crate::request) admission: Admission,
+}
 
 /// The body of a response whose backend is not decided yet.
 pub(crate) struct Waiting {
@@ -43,20 +52,18 @@ pub(crate) struct Waiting {
 /// Forwards a streamed request. Returns with its first output, or earlier if that takes long.
 pub(in crate::request) async fn forward(
     gateway: Arc<Gateway>,
-    plan: Plan,
-    accepted: Accepted,
-    mut admission: Admission,
+    Admitted { plan, accepted, endpoint, mut admission }: Admitted,
     trail: &mut Trail,
 ) -> Result<Response<ReplyBody>, Refusal> {
-    let stream = ClientStream::new(accepted.endpoint, &accepted.peek);
+    let stream = ClientStream::new(endpoint, &accepted.peek);
     // An explicit timeout has to end in status 504.
     let has_default_timeouts = plan.rule.trying.headers_timeout.is_some();
     let early_headers = Arc::new(SetOnce::new());
     let mut forwarding: Forwarding = Box::pin({
         let (early_headers, mut trail) = (Arc::clone(&early_headers), trail.take());
         async move {
-            let failover =
-                Failover::new(&gateway, &plan, &accepted, &admission).with_early_headers(&early_headers);
+            let routed = Routed { gateway: &gateway, plan: &plan, accepted: &accepted };
+            let failover = Failover::new(routed, endpoint, &admission).with_early_headers(&early_headers);
             let reply = forward::first_output(failover, &mut admission, &mut trail).await;
             let respond =
                 |reply| settle::when_done(&gateway, meter::observe(reply, plan), admission, &mut trail);

@@ -8,6 +8,7 @@ use std::borrow::Cow;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, header};
 use tollgate_api::edit::Segments;
+use tollgate_api::endpoint::{Dialect, Endpoint};
 use tollgate_api::exchange::{self, Additions, Has, Project, Replies, Target};
 use tollgate_crds::{AwsKeys, BetaFilter, Candidate, Rule};
 use tollgate_upstream::credentials::{self, NoCredential};
@@ -85,9 +86,18 @@ pub(crate) fn target<'a>(candidate: &'a Candidate, model: &'a str, manner: Manne
     }
 }
 
-/// Prepares an attempt to send `body`, which is what the client sent or a part of it, to `candidate`.
+/// The client's side of a translation.
+#[derive(Clone, Copy)]
+pub(crate) struct Source<'a> {
+    pub(crate) accepted: &'a Accepted,
+    pub(crate) endpoint: Endpoint,
+    /// The client's body, or one part of a batch that was split.
+    pub(crate) body: &'a Bytes,
+}
+
+/// Builds the upstream request for `candidate`.
 pub(crate) fn prepare(
-    (accepted, body): (&Accepted, &Bytes),
+    Source { accepted, endpoint, body }: Source<'_>,
     rule: &Rule,
     candidate: &Candidate,
     manner: Manner,
@@ -99,10 +109,10 @@ pub(crate) fn prepare(
     let kept_back =
         flags(&accepted.headers).filter(|flag| !backend.betas.iter().all(|filter| filter.passes(flag)));
     let body = if backend.betas.is_empty() { body.clone() } else { exchange::without_betas(body, kept_back) };
-    let upstream = exchange::prepare(accepted.endpoint, &client, &body, &accepted.peek, &target)
+    let upstream = exchange::prepare(endpoint, &client, &body, &accepted.peek, &target)
         .map_err(Refusal::Untranslatable)?;
 
-    let mut headers = forwarded((accepted, &client), rule, candidate, upstream.translated);
+    let mut headers = forwarded(&client, rule, candidate, upstream.translated.then(|| endpoint.dialect()));
     // What is compressed would have to be decompressed to be metered.
     headers.insert(header::ACCEPT_ENCODING, HeaderValue::from_static("identity"));
     for (name, value) in &upstream.headers {
@@ -132,12 +142,11 @@ pub(crate) fn prepare(
 /// The client's headers without those that end here: per hop, credentials, control headers, and those of a dialect that
 /// the upstream does not speak.
 fn forwarded(
-    (accepted, client): (&Accepted, &HeaderMap),
+    client: &HeaderMap,
     rule: &Rule,
     candidate: &Candidate,
-    translated: bool,
+    translated_from: Option<Dialect>,
 ) -> HeaderMap {
-    let dialect = accepted.endpoint.dialect();
     let our_account = credentials::own_key(&candidate.backend, client).is_none();
     let mut headers = HeaderMap::with_capacity(client.len() + 4);
     for (name, value) in hop::end_to_end(client) {
@@ -145,7 +154,7 @@ fn forwarded(
             || credentials::is_credential(name)
             || rule.candidates.iter().any(|candidate| credentials::overrides(&candidate.backend, name))
             || (our_account && credentials::is_of_an_account(name))
-            || (translated && exchange::belongs_to(dialect, name));
+            || translated_from.is_some_and(|dialect| exchange::belongs_to(dialect, name));
         if !ends_here {
             headers.append(name.clone(), value.clone());
         }

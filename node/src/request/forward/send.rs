@@ -1,0 +1,92 @@
+//! The upstream call that all kinds of request share. The response body owns the connection's stream permit, so that
+//! an HTTP/2 connection is not given more streams than its server allows.
+
+use std::pin::Pin;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::{Request, Response};
+use hyper::body::{Body, Frame, Incoming as IncomingBody, SizeHint};
+use hyper_util::client::legacy::Error as ClientError;
+use tollgate_upstream::body::UpstreamBody;
+use tollgate_upstream::{Endpoint, Place};
+
+use super::{distrust, within};
+use crate::request::gateway::Gateway;
+use crate::request::refusal::Refusal;
+
+/// An upstream's response body with its stream permit.
+pub(crate) struct PermitBody {
+    pub(super) body: IncomingBody,
+    pub(super) permit: Place,
+}
+
+/// Why no response headers arrived.
+pub(crate) enum SendError {
+    Connection(ClientError),
+    Timeout(Duration),
+}
+
+/// Sends a request and waits for the response headers. A failure counts against the endpoint's circuit breaker.
+pub(crate) async fn send(
+    gateway: &Gateway,
+    endpoint: &Endpoint,
+    request: Request<UpstreamBody>,
+    timeout: Option<Duration>,
+) -> Result<Response<PermitBody>, SendError> {
+    let error = match within(timeout, start(endpoint, request)).await {
+        Some(Ok(response)) => return Ok(response),
+        Some(Err(error)) => SendError::Connection(error),
+        None => SendError::Timeout(timeout.unwrap_or_default()),
+    };
+    endpoint.breaker.failed(gateway.elapsed_ms());
+    Err(error)
+}
+
+/// Sends a request without a timeout or health tracking.
+pub(crate) fn start(
+    endpoint: &Endpoint,
+    request: Request<UpstreamBody>,
+) -> impl Future<Output = Result<Response<PermitBody>, ClientError>> + use<> {
+    let (client, permit) = endpoint.client();
+    let response = client.request(request);
+    async { Ok(response.await?.map(|body| PermitBody { body, permit })) }
+}
+
+impl SendError {
+    /// The error for the client. The cause, which can name addresses, goes only to the log.
+    pub(crate) fn into_refusal(self, backend: String) -> Refusal {
+        let error = match self {
+            Self::Connection(error) => error,
+            Self::Timeout(timeout) => return Refusal::UpstreamTimeout { backend, timeout },
+        };
+        tracing::debug!(%backend, %error, source = ?std::error::Error::source(&error), "upstream request failed");
+        let reason = if error.is_connect() {
+            distrust::reason(&error).unwrap_or("the connection failed")
+        } else {
+            "the connection closed before a response"
+        };
+        Refusal::Unreachable { backend, reason }
+    }
+}
+
+impl Body for PermitBody {
+    type Data = Bytes;
+    type Error = hyper::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
+        Pin::new(&mut self.body).poll_frame(context)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}

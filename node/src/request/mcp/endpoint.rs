@@ -1,0 +1,75 @@
+//! The unauthenticated side of an MCP endpoint: OAuth metadata documents and the origin check.
+
+use std::net::IpAddr;
+
+use bytes::Bytes;
+use http::{HeaderValue, Method, Response, StatusCode, Uri, header};
+use tollgate_api::mcp::Fault;
+use tollgate_crds::Jwks;
+
+use super::visit::text;
+use crate::request::accept::{self, Incoming};
+use crate::request::gateway::Gateway;
+use crate::request::refusal::Refusal;
+use crate::request::stream::ReplyBody;
+
+/// A public document that tells clients how to get a token.
+pub(crate) enum MetadataDocument {
+    /// Protected resource metadata (RFC 9728).
+    Resource(Bytes),
+    /// Authorization server metadata (RFC 8414), fetched from the issuer of this key set.
+    Issuer(Box<Jwks>),
+}
+
+impl MetadataDocument {
+    pub(crate) async fn serve(self, gateway: &Gateway, method: &Method) -> Response<ReplyBody> {
+        let json = match self {
+            _ if ![Method::GET, Method::HEAD].contains(method) => Err(StatusCode::METHOD_NOT_ALLOWED),
+            Self::Resource(json) => Ok(json),
+            Self::Issuer(jwks) => {
+                Box::pin(gateway.key_sets.metadata(&jwks)).await.ok_or(StatusCode::BAD_GATEWAY)
+            }
+        };
+        let mut response = Response::new(ReplyBody::whole(json.clone().unwrap_or_default()));
+        if let Err(status) = json {
+            *response.status_mut() = status;
+        } else {
+            let headers = response.headers_mut();
+            headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
+            headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, HeaderValue::from_static("*"));
+        }
+        response
+    }
+}
+
+/// Refuses a browser request from another origin. Call it unless a CORS policy allows the origin.
+pub(crate) fn check_origin(incoming: &Incoming) -> Result<(), Refusal> {
+    if is_from_elsewhere(incoming) {
+        return Err(
+            Fault::new(StatusCode::FORBIDDEN, -32_000, "requests from this origin are not allowed").into()
+        );
+    }
+    Ok(())
+}
+
+/// Whether a page calls that is not this server's own. A name that leads to this machine today proves nothing (DNS rebinding): a
+/// page that came from this machine says so by its address.
+fn is_from_elsewhere(incoming: &Incoming) -> bool {
+    let headers = incoming.request.headers();
+    let Some(origin) = text(headers, "origin") else { return false };
+    let Some(of_page) = origin.parse::<Uri>().ok().and_then(|uri| Some(uri.host()?.to_ascii_lowercase()))
+    else {
+        return true;
+    };
+    let is_local = |host: &str| {
+        let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
+        host == "localhost"
+            || host.ends_with(".localhost")
+            || address.is_ok_and(|address| address.is_loopback())
+    };
+    let host = accept::host_of(incoming.request.uri(), headers);
+    if incoming.peer.ip().is_loopback() {
+        return !(is_local(&of_page) && is_local(&host));
+    }
+    of_page != host
+}

@@ -1,0 +1,129 @@
+//! Responses that the MCP proxy writes itself, including refusals in JSON-RPC form.
+
+use bytes::Bytes;
+use http::uri::Authority;
+use http::{HeaderMap, HeaderValue, Response, StatusCode, header};
+use serde_json::json;
+use serde_json::value::RawValue;
+use tollgate_api::mcp::{Fault, Message, REFUSED};
+use tollgate_crds::{McpRoute, Protocol};
+
+use super::visit::text;
+use crate::request::accept::Incoming;
+use crate::request::refusal::Refusal;
+use crate::request::stream::relay::Unmetered;
+use crate::telemetry::context::Trail;
+
+/// Renders the refusals of one MCP endpoint.
+pub(crate) struct ErrorFormat {
+    /// The URL of the route's protected resource metadata, at the host that the client used.
+    metadata_url: Option<String>,
+}
+
+impl ErrorFormat {
+    pub(crate) fn new(route: &McpRoute, incoming: &Incoming) -> Self {
+        let metadata_url = route.resource_metadata.as_ref().map(|path| {
+            let headers = incoming.request.headers();
+            let host = incoming.request.uri().authority().map(Authority::as_str);
+            let host = host.or_else(|| text(headers, "host")).unwrap_or_default();
+            let forwarded =
+                text(headers, "x-forwarded-proto").filter(|scheme| ["http", "https"].contains(scheme));
+            let own = if incoming.entrance.protocol == Protocol::Https { "https" } else { "http" };
+            format!("{}://{host}{path}", forwarded.unwrap_or(own))
+        });
+        Self { metadata_url }
+    }
+
+    /// A refused tool call becomes a tool result with `isError`, because protocol errors rarely reach the model.
+    pub(crate) fn render(&self, refusal: Refusal, trail: &mut Trail) -> Response<Bytes> {
+        refusal.record(trail);
+        let id = trail.tools.as_ref().and_then(|message| message.id.as_deref());
+        let is_call = trail.tools.as_ref().is_some_and(|message| message.method == "tools/call");
+        let (fault, scopes) = if let Refusal::Mcp(fault) = refusal {
+            (*fault, Vec::new())
+        } else if let Refusal::McpForbidden { message, scopes } = refusal {
+            (Fault::new(StatusCode::FORBIDDEN, REFUSED, message), scopes)
+        } else {
+            let reason = refusal.name();
+            let error = refusal.into_error();
+            let details = json!({"reason": reason, "status": error.status.as_u16()});
+            let keeps_status = matches!(
+                error.status,
+                StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN | StatusCode::PAYLOAD_TOO_LARGE
+            );
+            if let Some(id) = id.filter(|_| is_call && !keeps_status) {
+                let result = json!({
+                    "content": [{"type": "text", "text": error.message}],
+                    "isError": true,
+                    "resultType": "complete", // Stateless clients require it; others ignore it.
+                    "_meta": {"tollgate/refusal": details},
+                });
+                return with_json(StatusCode::OK, Message::result(id, &result));
+            }
+            let status = if id.is_none() || keeps_status { error.status } else { StatusCode::OK };
+            (Fault { data: Some(details), ..Fault::new(status, REFUSED, error.message) }, Vec::new())
+        };
+        let mut response = with_json(fault.status, fault.to_json(id));
+        if matches!(fault.status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) {
+            challenge(fault.status, &scopes, self.metadata_url.as_deref(), &mut response);
+        }
+        response
+    }
+}
+
+/// RFC 6750, section 3, and RFC 9728, section 5.1.
+fn challenge(status: StatusCode, scopes: &[String], metadata: Option<&str>, response: &mut Response<Bytes>) {
+    let mut parts = Vec::new();
+    if status == StatusCode::FORBIDDEN {
+        if scopes.is_empty() {
+            return;
+        }
+        parts.push("error=\"insufficient_scope\"".to_owned());
+    }
+    if !scopes.is_empty() {
+        parts.push(format!("scope=\"{}\"", scopes.join(" ")));
+    }
+    parts.extend(metadata.map(|metadata| format!("resource_metadata=\"{metadata}\"")));
+    let challenge =
+        if parts.is_empty() { "Bearer".to_owned() } else { format!("Bearer {}", parts.join(", ")) };
+    if let Ok(challenge) = HeaderValue::from_str(&challenge) {
+        response.headers_mut().insert(header::WWW_AUTHENTICATE, challenge);
+    }
+}
+
+/// A response with one JSON-RPC message.
+pub(super) fn json_response(status: StatusCode, body: Vec<u8>) -> Response<Unmetered> {
+    with_json(status, body).map(Unmetered::Complete)
+}
+
+fn with_json(status: StatusCode, body: Vec<u8>) -> Response<Bytes> {
+    let mut response = Response::new(Bytes::from(body));
+    *response.status_mut() = status;
+    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    response
+}
+
+pub(super) fn wrong_method() -> Response<Unmetered> {
+    let mut response = bare(StatusCode::METHOD_NOT_ALLOWED);
+    response.headers_mut().insert(header::ALLOW, HeaderValue::from_static("POST"));
+    response
+}
+
+/// Neither kept nor gathered by whoever is between.
+pub(super) fn mark_as_stream(headers: &mut HeaderMap) {
+    headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));
+    headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-cache, no-transform"));
+    headers.insert("x-accel-buffering", HeaderValue::from_static("no"));
+}
+
+/// Nothing but a status.
+pub(super) fn bare(status: StatusCode) -> Response<Unmetered> {
+    let mut response = Response::new(Unmetered::Complete(Bytes::new()));
+    *response.status_mut() = status;
+    response
+}
+
+/// The id of a request that has one.
+pub(super) fn id_of(message: &Message) -> Box<RawValue> {
+    message.id().map_or_else(|| RawValue::NULL.to_owned(), ToOwned::to_owned)
+}
