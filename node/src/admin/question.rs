@@ -55,29 +55,10 @@ pub(super) fn valid_hours(query: Option<&str>) -> Result<Option<u32>, String> {
 
 /// Names and values, decoded.
 pub(super) fn pairs(query: Option<&str>) -> Vec<(String, String)> {
-    let pieces = query.unwrap_or_default().split('&').filter(|piece| !piece.is_empty());
-    pieces
-        .map(|piece| {
-            let (name, value) = piece.split_once('=').unwrap_or((piece, ""));
-            (decoded(name), decoded(value))
-        })
-        .collect()
+    form_urlencoded::parse(query.unwrap_or_default().as_bytes()).into_owned().collect()
 }
 
 /// `%2F` is a slash, and a plus a space.
 pub(super) fn decoded(text: &str) -> String {
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut rest = text.as_bytes();
-    while let Some((first, after)) = rest.split_first() {
-        let escaped = (*first == b'%')
-            .then(|| u8::from_str_radix(std::str::from_utf8(after.get(..2)?).ok()?, 16).ok())
-            .flatten();
-        bytes.push(match (first, escaped) {
-            (_, Some(escaped)) => escaped,
-            (b'+', None) => b' ',
-            (other, None) => *other,
-        });
-        rest = if escaped.is_some() { &after[2..] } else { after };
-    }
-    String::from_utf8_lossy(&bytes).into_owned()
+    percent_encoding::percent_decode_str(&text.replace('+', " ")).decode_utf8_lossy().into_owned()
 }

@@ -20,7 +20,7 @@ const PROVIDERS: [(&str, &str, &str, &str); 3] = [
 
 pub(crate) fn run(path: &Path) -> ExitCode {
     let is_set = |name: &str| std::env::var_os(name).is_some_and(|value| !value.is_empty());
-    let key = format!("sk-{}", hexadecimal(&rand::random::<[u8; 24]>()));
+    let key = format!("sk-{}", hex::encode(rand::random::<[u8; 24]>()));
     let text = manifest(&is_set, &key);
     let written = OpenOptions::new()
         .write(true)
@@ -51,7 +51,7 @@ fn manifest(is_set: &dyn Fn(&str) -> bool, key: &str) -> String {
             .and_then(|()| writeln!(backends, "    - {{name: {name}, model: {model}, priority: {priority}}}"))
             .expect("writing to a string cannot fail");
     }
-    let hash = hexadecimal(digest(&SHA256, key.as_bytes()).as_ref());
+    let hash = hex::encode(digest(&SHA256, key.as_bytes()));
     format!(
         "\
 # Which models there are, and who serves them. Providers' keys are taken from the environment.
@@ -75,13 +75,6 @@ metadata: {{name: daily}}
 spec: {{per: [consumer], limit: 10 USD, window: {{every: day}}}}
 "
     )
-}
-
-fn hexadecimal(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::new(), |mut text, byte| {
-        write!(text, "{byte:02x}").expect("writing to a string cannot fail");
-        text
-    })
 }
 
 #[cfg(test)]

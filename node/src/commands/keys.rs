@@ -74,14 +74,9 @@ fn replace(ask: &Ask, old: &str, until: Timestamp) -> Result<String, String> {
 fn fresh() -> Result<(String, String), String> {
     let mut bytes = [0; BYTES];
     SystemRandom::new().fill(&mut bytes).map_err(|_| "this machine gives no random numbers".to_owned())?;
-    let key = format!("{PREFIX}{}", hex(&bytes));
-    let hash = format!("sha256:{}", hex(digest(&SHA256, key.as_bytes()).as_ref()));
+    let key = format!("{PREFIX}{}", hex::encode(bytes));
+    let hash = format!("sha256:{}", hex::encode(digest(&SHA256, key.as_bytes())));
     Ok((key, hash))
-}
-
-fn hex(bytes: &[u8]) -> String {
-    let digit = |four: u8| char::from_digit(u32::from(four), 16).unwrap_or_default();
-    bytes.iter().flat_map(|byte| [digit(byte >> 4), digit(byte & 15)]).collect()
 }
 
 /// `CONSUMER/KEY`; the consumer may have its namespace.
