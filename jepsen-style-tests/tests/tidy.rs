@@ -32,7 +32,7 @@ const IMPURE: [&str; 12] = [
 ];
 const CRATES: [&str; 5] = ["ratelimit", "api", "crds", "node", "jepsen-style-tests"];
 /// Source folders whose top-level modules must not import each other in a cycle.
-const ACYCLIC: &[&str] = &["node/cluster/src"];
+const ACYCLIC: &[&str] = &["node/cluster/src", "node/src"];
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the crate lies in the workspace").to_owned()

@@ -15,6 +15,7 @@ mod quota;
 mod request;
 mod settings;
 mod shared_health;
+mod startup;
 mod telemetry;
 mod usage_stats;
 mod wiring;

@@ -28,7 +28,7 @@ use crate::admin::{self, Admin};
 use crate::config::{self, Config, Follower, Given, Store, environment};
 use crate::history::History;
 use crate::identity::key_sets::KeySets;
-use crate::kubernetes;
+use crate::kubernetes::{self, JoinSecret};
 use crate::listen::{self, Address, Lobby};
 use crate::member::Member;
 use crate::request::accept::body_memory::BodyMemory;
@@ -37,6 +37,7 @@ use crate::request::mcp::McpState;
 use crate::request::mcp::stdio;
 use crate::settings::Run;
 use crate::shared_health;
+use crate::startup;
 use crate::telemetry::metrics::{Gauges, Metrics};
 use crate::telemetry::{AccessLog, Sink, Telemetry};
 
@@ -61,13 +62,13 @@ pub(crate) fn run(settings: &Run) -> Result<Ended, String> {
     let _a_failed_write_tells = runtime.block_on(async { signal(SignalKind::from_raw(FILE_TOO_LARGE)) });
     let doors = runtime.block_on(async { Doors::bind(settings) })?;
     let starting = doors.starting(settings).map_err(|error| error.to_string())?;
-    let member = match Member::start(settings, &starting) {
-        Ok(member) => Arc::new(member),
+    let (member, join_secret) = match startup::start(settings, &starting) {
+        Ok((member, join_secret)) => (Arc::new(member), join_secret),
         Err(why) => return runtime.block_on(again_if_full(why, stop)),
     };
     drop(starting);
     let outcome = runtime.block_on(async {
-        let node = match Node::start(settings, doors, Arc::clone(&member), started) {
+        let node = match Node::start(settings, doors, Arc::clone(&member), join_secret, started) {
             Ok(node) => node,
             Err(why) => return again_if_full(why, stop).await,
         };
@@ -143,7 +144,13 @@ struct Node {
 }
 
 impl Node {
-    fn start(settings: &Run, doors: Doors, member: Arc<Member>, started: Instant) -> Result<Self, String> {
+    fn start(
+        settings: &Run,
+        doors: Doors,
+        member: Arc<Member>,
+        join_secret: Option<JoinSecret>,
+        started: Instant,
+    ) -> Result<Self, String> {
         let Doors { clients: door, admin: admin_door } = doors;
         let metrics = Metrics::new()?;
         metrics.install()?;
@@ -203,6 +210,7 @@ impl Node {
             draining: draining.clone(),
             store,
             token,
+            join_secret,
             room: admin::Room::default(),
         };
         // Who asks meanwhile is told that this node is not ready.

@@ -36,6 +36,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, watch};
 
 use crate::config::Store;
+use crate::kubernetes::JoinSecret;
 use crate::request::gateway::Gateway;
 use crate::telemetry::metrics::Gauges;
 
@@ -75,6 +76,8 @@ pub(crate) struct Admin {
     pub(crate) store: Arc<Store>,
     /// Asked for wherever one is set, on loopback too: others may be on this machine, or a proxy in front.
     pub(crate) token: Option<String>,
+    /// The Kubernetes Secret from which new nodes read the join token.
+    pub(crate) join_secret: Option<JoinSecret>,
     pub(crate) room: Room,
 }
 
@@ -218,7 +221,7 @@ async fn act(admin: &Admin, (path, query): (&str, Option<&str>)) -> Answer {
             answers::problem(StatusCode::CONFLICT, &why)
         }
         ("/v1/nodes/leave", _) => nodes::leave(member),
-        ("/v1/cluster/join-token", _) => secrets::join_token(member, query).await,
+        ("/v1/cluster/join-token", _) => secrets::join_token(admin, query).await,
         ("/v1/cluster/gossip-key", _) => secrets::gossip_key(member).await,
         (regions::RECOVER, _) => {
             let (owned, query) = (Arc::clone(member), query.map(str::to_owned));

@@ -10,10 +10,10 @@ use tollgate_cluster::state::cluster::{Change, Setting};
 use tollgate_cluster::state::sealed::Sealed;
 use tollgate_cluster::state::{Applied, Proposal};
 
-use super::Answer;
 use super::answers::{problem, value};
 use super::nodes::{CATCH_UP, LOOK, caught_up, on};
 use super::question;
+use super::{Admin, Answer};
 use crate::member::Member;
 
 /// Every node that is there knows of a step by then; the others hear of it from the log when they come back.
@@ -21,7 +21,8 @@ const HEARD: Duration = Duration::from_secs(5);
 const HOUR: Duration = Duration::from_hours(1);
 
 /// Another join token: the one before lets nobody in any more.
-pub(super) async fn join_token(member: &Member, query: Option<&str>) -> Answer {
+pub(super) async fn join_token(admin: &Admin, query: Option<&str>) -> Answer {
+    let member = &admin.gateway.member;
     let hours = match question::valid_hours(query) {
         Ok(hours) => hours,
         Err(why) => return problem(StatusCode::BAD_REQUEST, &why),
@@ -40,7 +41,7 @@ pub(super) async fn join_token(member: &Member, query: Option<&str>) -> Answer {
     if let Err(why) = member.node.home().keep_token(&token) {
         tracing::warn!(%why, "the new join token is not in this node's folder");
     }
-    if let Some(secret) = &member.join_secret {
+    if let Some(secret) = &admin.join_secret {
         member.runtime().spawn(secret.clone().replace(token.clone()));
     }
     value(StatusCode::OK, &json!({"join_token": token.to_string()}))
