@@ -287,11 +287,14 @@ fn refuse_nothing(settings: &Run, config: &Config) -> Result<(), String> {
 
 /// What this node answers when another one asks.
 fn knows(gateway: &Gateway) -> Knows {
-    let (questions, telemetry) = (gateway.mcp.questions.clone(), Arc::clone(&gateway.telemetry));
+    let questions = gateway.mcp.questions.clone();
     let history = Arc::clone(&gateway.history);
     Arc::new(move |question: &[u8]| {
         let told = history.told(question).or_else(|| questions.told(question));
-        told.unwrap_or_else(|| admin::refusals::told(&telemetry.refusals, question))
+        told.unwrap_or_else(|| {
+            let query: serde_json::Value = serde_json::from_slice(question).unwrap_or_default();
+            admin::refusals::for_older_peer(&history.incidents, query["consumer"].as_str())
+        })
     })
 }
 

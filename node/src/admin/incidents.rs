@@ -3,51 +3,84 @@
 use std::cmp::Reverse;
 
 use http::StatusCode;
+use serde::Serialize;
 use serde_json::json;
 use tollgate_ledger::cluster::{Answered, Question};
-use tollgate_ledger::incidents::{Finds, MOST_FOUND, Search};
+use tollgate_ledger::incidents::{Finds, Incident, MOST_FOUND, Search};
 use tollgate_ledger::query::{Field, Filter};
 use tollgate_ratelimit::time::{DAY_MS, HOUR_MS};
 
 use super::answers::{Denied, value};
 use super::question::{self, moment_ms, pairs};
 use super::{Admin, Answer, spending};
+use crate::history::History;
+
+/// An incident and the node that recorded it.
+#[derive(Serialize)]
+pub(super) struct NodeIncident {
+    #[serde(flatten)]
+    pub(super) incident: Incident,
+    #[serde(skip)]
+    pub(super) node: u64,
+    pub(super) node_name: String,
+}
+
+/// A node whose records are missing from the result, in whole or in part.
+#[derive(Serialize)]
+pub(super) struct UnansweredNode {
+    pub(super) node: u64,
+    name: String,
+    why: String,
+}
+
+/// The result of a search on all nodes.
+#[derive(Default, Serialize)]
+pub(super) struct SearchResult {
+    /// Newest first.
+    pub(super) incidents: Vec<NodeIncident>,
+    pub(super) unanswered: Vec<UnansweredNode>,
+}
 
 /// Answers `/v1/incidents`.
 pub(super) fn answer(admin: &Admin, query: Option<&str>) -> Result<Answer, Denied> {
-    let (search, history) = (read(query).map_err(Denied::bad)?, &admin.gateway.history);
+    let search = read(query).map_err(Denied::bad)?;
+    let result = search_cluster(&admin.gateway.history, &search)?;
+    let suspects = search.filters.iter().filter(|_| result.incidents.is_empty());
+    let unmatched = suspects.filter_map(|(name, pattern)| {
+        spending::unmatched(admin, &Filter { field: Field::named(name)?, pattern: pattern.clone() })
+    });
+    let answer = json!({
+        "incidents": result.incidents, "more": result.incidents.len() == MOST_FOUND,
+        "since_ms": search.since_ms, "until_ms": search.until_ms,
+        "unanswered": result.unanswered, "unmatched": unmatched.collect::<Vec<_>>(),
+    });
+    Ok(value(StatusCode::OK, &answer))
+}
+
+/// Searches the incidents of every node. Blocks.
+pub(super) fn search_cluster(history: &History, search: &Search) -> Result<SearchResult, Denied> {
     let others = history.cluster.ask(&Question::Incidents(search.clone())).map_err(Denied::unavailable)?;
     let node = history.cluster.node();
     let here = Answered {
         node: node.id(),
         name: node.member().name.clone(),
-        answer: Ok(history.incidents.search(&search)),
+        answer: Ok(history.incidents.search(search)),
     };
-    let (mut all, mut unanswered) = (Vec::new(), Vec::new());
+    let mut result = SearchResult::default();
     for Answered { node, name, answer } in others.into_iter().chain([here]) {
         let Finds { incidents, incomplete } =
             answer.unwrap_or_else(|why| Finds { incomplete: Some(why), ..Finds::default() });
-        unanswered.extend(incomplete.map(|why| json!({"node": node, "name": name, "why": why})));
-        all.extend(incidents.into_iter().map(|one| (one, name.clone())));
+        result.unanswered.extend(incomplete.map(|why| UnansweredNode { node, name: name.clone(), why }));
+        result.incidents.extend(incidents.into_iter().map(|incident| NodeIncident {
+            incident,
+            node,
+            node_name: name.clone(),
+        }));
     }
-    all.sort_by_key(|(one, _)| search.rank(one.time_ms));
-    all.truncate(MOST_FOUND);
-    all.sort_by_key(|(one, _)| Reverse(one.time_ms));
-    let suspects = search.filters.iter().filter(|_| all.is_empty());
-    let unmatched = suspects.filter_map(|(name, pattern)| {
-        spending::unmatched(admin, &Filter { field: Field::named(name)?, pattern: pattern.clone() })
-    });
-    let incidents = all.iter().map(|(one, node)| {
-        let mut shown = json!(one);
-        shown["node_name"] = json!(node);
-        shown
-    });
-    let answer = json!({
-        "incidents": incidents.collect::<Vec<_>>(), "more": all.len() == MOST_FOUND,
-        "since_ms": search.since_ms, "until_ms": search.until_ms,
-        "unanswered": unanswered, "unmatched": unmatched.collect::<Vec<_>>(),
-    });
-    Ok(value(StatusCode::OK, &answer))
+    result.incidents.sort_by_key(|one| search.rank(one.incident.time_ms));
+    result.incidents.truncate(MOST_FOUND);
+    result.incidents.sort_by_key(|one| Reverse(one.incident.time_ms));
+    Ok(result)
 }
 
 fn read(query: Option<&str>) -> Result<Search, String> {

@@ -202,7 +202,7 @@ async fn answer_question(admin: &Admin, request: Request<IncomingBody>, peer: So
         "/v1/budgets" => budgets::answer(&admin.gateway.member),
         keys::PATH => keys::list(admin),
         "/v1/budgets/log" => entries::log(&admin.gateway.member).await,
-        "/v1/refusals" => refusals::answer(admin, request.uri().query()).await,
+        "/v1/refusals" => refusals::answer(admin, request.uri().query()).unwrap_or_else(Answer::from),
         "/v1/nodes" => answers::value(StatusCode::OK, &nodes::nodes(&admin.gateway.member)),
         "/v1/regions" => regions::list(&admin.gateway.member.node),
         "/openapi.json" => answers::openapi(),

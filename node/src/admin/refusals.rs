@@ -1,128 +1,148 @@
-//! Who was refused, on whichever node it was: each keeps its own, and the one that is asked asks the others.
+//! Refusals: a view of the incidents. It lists the requests that were refused, or whose response a budget truncated.
 
-use std::time::Duration;
+use std::cmp::Reverse;
 
-use bytes::Bytes;
 use http::StatusCode;
-use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
-use tollgate_cluster::run::Heard;
+use serde::Serialize;
+use serde_json::json;
+use tollgate_ledger::incidents::{Incident, Incidents, MOST_FOUND, Search};
 
-use super::answers::{problem, value};
-use super::question::pairs;
+use super::answers::{Denied, value};
+use super::incidents::{NodeIncident, UnansweredNode, search_cluster};
+use super::question::{pairs, pattern};
 use super::{Admin, Answer};
-use crate::telemetry::Refusals;
 
-/// A node that has not answered by then is named.
-const WITHIN: Duration = Duration::from_secs(2);
-/// So many are told, the newest of all nodes.
-const MOST: usize = 100;
+/// The most recent refusals of all nodes.
+#[derive(Serialize)]
+pub(super) struct RefusalList {
+    /// Newest first.
+    refusals: Vec<NodeRefusal>,
+    unanswered: Vec<UnansweredNode>,
+}
 
-/// What is asked, here and of the others.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-struct Question {
+#[derive(Serialize)]
+struct NodeRefusal {
+    #[serde(flatten)]
+    refusal: Refusal,
+    node: u64,
+    node_name: String,
+}
+
+#[derive(Serialize)]
+struct Refusal {
+    time_ms: u64,
+    request_id: String,
+    status: u16,
+    reason: String,
+    /// The error message that the client received.
+    message: String,
+    /// The budget that was exhausted.
+    budget: Option<String>,
     consumer: Option<String>,
+    model: String,
+    route: Option<String>,
+    /// The number of similar requests that this record stands for.
+    count: u64,
 }
 
 /// Answers `/v1/refusals`.
-pub(super) async fn answer(admin: &Admin, query: Option<&str>) -> Answer {
-    let question = match read(query) {
-        Ok(question) => question,
-        Err(why) => return problem(StatusCode::BAD_REQUEST, &why),
-    };
-    let member = &admin.gateway.member;
-    let asked = Bytes::from(json!(question).to_string());
-    let others = member.runtime().spawn(member.node.inquiry().clone().ask(asked, WITHIN)).await;
-    let here = Heard {
-        node: member.node.id(),
-        name: member.node.member().name.clone(),
-        answer: Ok(Bytes::from(known(&admin.gateway.telemetry.refusals, &question))),
-    };
-    match others {
-        Ok(others) => value(StatusCode::OK, &together(others.into_iter().chain([here]))),
-        Err(error) => {
-            problem(StatusCode::SERVICE_UNAVAILABLE, &format!("the others were not asked: {error}"))
-        }
-    }
-}
-
-/// What this node says to another one that asks.
-pub(crate) fn told(refusals: &Refusals, question: &[u8]) -> Vec<u8> {
-    // A newer node may ask for more than this one can tell apart: it gets all, and chooses.
-    known(refusals, &serde_json::from_slice(question).unwrap_or_default())
-}
-
-fn known(refusals: &Refusals, Question { consumer }: &Question) -> Vec<u8> {
-    serde_json::to_vec(&refusals.last(consumer.as_deref(), MOST)).expect("refusals are plain data")
-}
-
-fn read(query: Option<&str>) -> Result<Question, String> {
-    let mut question = Question::default();
-    for (name, value) in pairs(query) {
-        match name.as_str() {
-            "consumer" => question.consumer = Some(value),
-            _ => return Err(format!("expected consumer, `{name}` came")),
-        }
-    }
-    Ok(question)
-}
-
-/// The newest first, each with its node; and who did not answer.
-fn together(heard: impl Iterator<Item = Heard>) -> Value {
-    let (mut all, mut silent) = (Vec::new(), Vec::new());
-    for Heard { node, name, answer } in heard {
-        let read = answer.map_err(|error| error.to_string()).and_then(|answer| {
-            serde_json::from_slice::<Vec<Value>>(&answer).map_err(|error| error.to_string())
+pub(super) fn answer(admin: &Admin, query: Option<&str>) -> Result<Answer, Denied> {
+    let [refused, truncated] = searches(consumer(query).map_err(Denied::bad)?.as_deref());
+    let history = &admin.gateway.history;
+    // In parallel, so that an unreachable node costs one timeout.
+    let (refused, truncated) = std::thread::scope(|scope| {
+        let truncated = scope.spawn(|| search_cluster(history, &truncated));
+        (search_cluster(history, &refused), truncated.join().expect("a search does not panic"))
+    });
+    let (mut all, truncated) = (refused?, truncated?);
+    all.incidents.extend(truncated.incidents);
+    all.incidents.sort_by_key(|one| Reverse(one.incident.time_ms));
+    all.unanswered.extend(truncated.unanswered);
+    all.unanswered.sort_by_key(|one| one.node);
+    all.unanswered.dedup_by_key(|one| one.node);
+    let refusals =
+        all.incidents.into_iter().take(MOST_FOUND).map(|NodeIncident { incident, node, node_name }| {
+            NodeRefusal { refusal: incident.into(), node, node_name }
         });
-        match read {
-            Ok(refusals) => all.extend(refusals.into_iter().filter(Value::is_object).map(|mut one| {
-                one["node"] = json!(node);
-                one["node_name"] = json!(name);
-                one
-            })),
-            Err(why) => silent.push(json!({"node": node, "name": name, "why": why})),
-        }
+    Ok(value(
+        StatusCode::OK,
+        &json!(RefusalList { refusals: refusals.collect(), unanswered: all.unanswered }),
+    ))
+}
+
+/// This node's refusals as a JSON array, for a peer of version 0.1.0, which has a separate query for them.
+pub(crate) fn for_older_peer(incidents: &Incidents, consumer: Option<&str>) -> Vec<u8> {
+    let found = searches(consumer).into_iter().flat_map(|search| incidents.search(&search).incidents);
+    let mut refusals: Vec<Refusal> = found.map(Refusal::from).collect();
+    refusals.sort_by_key(|one| Reverse(one.time_ms));
+    refusals.truncate(MOST_FOUND);
+    serde_json::to_vec(&refusals).expect("refusals are plain data")
+}
+
+/// Two searches, because the filters of one must all match.
+fn searches(consumer: Option<&str>) -> [Search; 2] {
+    [("kind", "refused"), ("reason", "landed")].map(|filter| {
+        let filters = std::iter::once(filter).chain(consumer.map(|name| ("consumer", name)));
+        let filters = filters.map(|(field, pattern)| (field.to_owned(), pattern.to_owned())).collect();
+        Search { filters, ..Search::default() }
+    })
+}
+
+fn consumer(query: Option<&str>) -> Result<Option<String>, String> {
+    pairs(query).into_iter().try_fold(None, |_, (name, value)| match name.as_str() {
+        "consumer" => pattern(&name, &value).map(Some),
+        _ => Err(format!("expected consumer, `{name}` came")),
+    })
+}
+
+impl From<Incident> for Refusal {
+    fn from(incident: Incident) -> Self {
+        let Incident { time_ms, request_id, status, reason, mut message, model, count, .. } = incident;
+        // An incident's message continues with the failed attempts, which the client did not see.
+        let attempts = message.find(" did not serve: ").and_then(|at| message[..at].rfind("; "));
+        message.truncate(attempts.unwrap_or(message.len()));
+        let [budget, consumer, route] = [incident.budget, incident.consumer, incident.route]
+            .map(|text| (!text.is_empty()).then_some(text));
+        Self { time_ms, request_id, status, reason, message, budget, consumer, model, route, count }
     }
-    all.sort_by_key(|one| std::cmp::Reverse(one["time_ms"].as_u64()));
-    all.truncate(MOST);
-    json!({"refusals": all, "unanswered": silent})
 }
 
 #[cfg(test)]
 mod tests {
-    use tollgate_cluster::transport::CallError;
+    use serde_json::{Value, json};
 
     use super::*;
 
     #[test]
-    fn what_nodes_say_is_one_list_and_who_is_silent_is_named() {
-        let heard = |node, answer: Result<&str, CallError>| Heard {
-            node,
-            name: format!("n{node}"),
-            answer: answer.map(|text| Bytes::from(text.to_owned())),
-        };
-        let away = CallError::TimedOut { within: WITHIN };
-        let all = together(
-            [
-                heard(1, Ok(r#"[{"time_ms": 5, "reason": "a"}, {"time_ms": 1, "of_a_newer_node": true}]"#)),
-                heard(2, Err(away)),
-                heard(3, Ok(r#"[{"time_ms": 3}]"#)),
-                heard(4, Ok("nonsense")),
-            ]
-            .into_iter(),
-        );
-        let order: Vec<_> =
-            all["refusals"].as_array().expect("a list").iter().map(|one| &one["node"]).collect();
-        assert_eq!(order, [&json!(1), &json!(3), &json!(1)], "the newest first");
-        assert_eq!(all["refusals"][2]["of_a_newer_node"], true, "fields that are new here pass");
-        let silent: Vec<_> =
-            all["unanswered"].as_array().expect("a list").iter().map(|one| &one["name"]).collect();
-        assert_eq!(silent, [&json!("n2"), &json!("n4")]);
+    fn an_older_peer_gets_refused_and_truncated_requests_in_the_released_format() {
+        let data = tempfile::tempdir().unwrap();
+        let incidents = Incidents::start(data.path()).unwrap();
+        let now_ms = tollgate_runtime::clock::unix_ms();
+        #[rustfmt::skip]
+        let rows = [
+            ("refused",     "no_backend",   "",    "try; later; a did not serve: 503; b did not serve: 503"),
+            ("cut",         "landed",       "a/b", "no more"),
+            ("cut",         "upstream_cut", "a/b", ""),
+            ("failed_over", "unhealthy",    "a/b", ""),
+        ];
+        for (time_ms, (kind, reason, consumer, message)) in (now_ms..).zip(rows) {
+            let incident = json!({"time_ms": time_ms, "kind": kind, "reason": reason, "consumer": consumer, "message": message, "count": 1});
+            incidents.keep(serde_json::from_value(incident).unwrap());
+        }
+        let found =
+            |consumer| serde_json::from_slice::<Value>(&for_older_peer(&incidents, consumer)).unwrap();
+        let truncated = json!({
+            "time_ms": now_ms + 1, "request_id": "", "status": 0, "reason": "landed", "message": "no more",
+            "budget": null, "consumer": "a/b", "model": "", "route": null, "count": 1,
+        });
+        assert_eq!(found(Some("b")), json!([truncated]));
+        let all = found(None);
+        assert_eq!((&all[0], &all[1]["message"], all.get(2)), (&truncated, &json!("try; later"), None));
     }
 
     #[test]
     fn a_typing_mistake_is_no_other_question() {
-        assert_eq!(read(Some("consumer=a%2Fb")).map(|asked| asked.consumer), Ok(Some("a/b".to_owned())));
-        assert!(read(Some("consumr=a")).is_err_and(|why| why.contains("`consumr`")));
+        assert_eq!(consumer(Some("consumer=a%2Fb")), Ok(Some("a/b".to_owned())));
+        assert!(consumer(Some("consumr=a")).is_err_and(|why| why.contains("`consumr`")));
     }
 }

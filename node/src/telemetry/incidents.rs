@@ -4,9 +4,11 @@ use tollgate_ledger::incidents::Incident;
 use tollgate_runtime::clock;
 
 use super::context::{End, Trail};
-use super::refusals::beginning;
 use crate::identity::consumer::Consumer;
 use crate::identity::consumer::key_name;
+
+/// Messages repeat names that clients choose, so longer texts are truncated.
+const MAX_TEXT_BYTES: usize = 500;
 
 /// None for a request that the first backend answered whole, or until its client left.
 pub(super) fn of(trail: &Trail) -> Option<Incident> {
@@ -52,4 +54,8 @@ fn skipped(trail: &Trail) -> Option<String> {
     let (first, served) = (candidates.first()?, candidates.get(trail.candidate)?);
     (trail.setbacks.is_empty() && served.priority > first.priority)
         .then(|| format!("{} did not serve: it failed or was busy a moment ago", first.backend.name))
+}
+
+pub(super) fn beginning(text: &str) -> &str {
+    &text[..text.floor_char_boundary(MAX_TEXT_BYTES)]
 }

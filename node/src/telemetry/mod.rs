@@ -7,7 +7,6 @@ pub(crate) mod kubernetes;
 mod line;
 pub(crate) mod metrics;
 pub(crate) mod pace;
-mod refusals;
 pub(crate) mod tools;
 mod traces;
 pub(crate) mod unpriced;
@@ -20,14 +19,12 @@ use tollgate_ledger::incidents::Incidents;
 use crate::telemetry::context::Trail;
 
 pub(crate) use access_log::{AccessLog, Sink};
-pub(crate) use refusals::Refusals;
 pub(crate) use traces::SpanIds;
 
 /// Where a request's trail goes.
 pub(crate) struct Telemetry {
     metrics: metrics::Metrics,
     access_log: AccessLog,
-    pub(crate) refusals: Refusals,
     incidents: Arc<Incidents>,
     traces: Option<Arc<traces::Traces>>,
 }
@@ -40,7 +37,7 @@ impl Telemetry {
     ) -> Result<Arc<Self>, String> {
         let traces =
             traces::Traces::start(&|name| std::env::var(name).ok().filter(|value| !value.is_empty()))?;
-        Ok(Arc::new(Self { metrics, access_log, refusals: Refusals::default(), incidents, traces }))
+        Ok(Arc::new(Self { metrics, access_log, incidents, traces }))
     }
 
     /// Begins a request's span if it is traced, and names it in the headers that go upstream.
@@ -52,7 +49,6 @@ impl Telemetry {
     pub(crate) fn record(&self, trail: &Trail) {
         self.metrics.record(trail);
         self.access_log.record(trail);
-        self.refusals.record(trail);
         if let Some(incident) = incidents::of(trail) {
             self.incidents.keep(incident);
         }

@@ -9,7 +9,7 @@ use tollgate_api::providers::provider;
 use super::SpanIds;
 use crate::identity::consumer::Consumer;
 use crate::telemetry::context::{End, Trail};
-use crate::telemetry::refusals::beginning;
+use crate::telemetry::incidents::beginning;
 
 const KIND_SERVER: u8 = 2;
 const STATUS_ERROR: u8 = 2;
