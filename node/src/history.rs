@@ -74,16 +74,16 @@ impl History {
         self.is_detailed.load(Ordering::Relaxed)
     }
 
-    /// Answers another node. None where it asks about something else.
-    pub(crate) fn told(&self, question: &[u8]) -> Option<Vec<u8>> {
+    /// Responds to another node's ledger query.
+    pub(crate) fn respond(&self, query: Question) -> Vec<u8> {
         let setup = &self.archiver.setup;
-        let answer = match Question::read(question)? {
-            Question::Piece(digest, offset) => return Some(self.archiver.piece(digest, offset)),
+        let answer = match query {
+            Question::Piece(digest, offset) => return self.archiver.piece(digest, offset),
             Question::Has(digest) => json!(setup.folder.find(digest).is_some()),
             Question::Holds => json!(self.archiver.holds()),
             Question::Incidents(search) => json!(self.incidents.search(&search)),
         };
-        Some(answer.to_string().into_bytes())
+        answer.to_string().into_bytes()
     }
 }
 

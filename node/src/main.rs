@@ -11,6 +11,7 @@ mod identity;
 mod kubernetes;
 mod listen;
 mod member;
+mod peer;
 mod quota;
 mod request;
 mod settings;

@@ -31,6 +31,7 @@ use crate::identity::key_sets::KeySets;
 use crate::kubernetes::{self, JoinSecret};
 use crate::listen::{self, Address, Lobby};
 use crate::member::Member;
+use crate::peer::PeerRequest;
 use crate::request::accept::body_memory::BodyMemory;
 use crate::request::gateway::{Gateway, Limits};
 use crate::request::mcp::McpState;
@@ -200,7 +201,7 @@ impl Node {
             started,
         });
         gateway.member.runtime().spawn(shared_health::share(Arc::clone(&gateway), breakers));
-        gateway.member.node.inquiry().answer_with(knows(&gateway));
+        gateway.member.node.inquiry().answer_with(peer_handler(&gateway));
         let (drain, draining) = watch::channel(false);
         let token = settings.admin_token.clone().filter(|token| !token.is_empty());
         let shown = Admin {
@@ -285,16 +286,17 @@ fn refuse_nothing(settings: &Run, config: &Config) -> Result<(), String> {
     Ok(())
 }
 
-/// What this node answers when another one asks.
-fn knows(gateway: &Gateway) -> Knows {
-    let questions = gateway.mcp.questions.clone();
-    let history = Arc::clone(&gateway.history);
-    Arc::new(move |question: &[u8]| {
-        let told = history.told(question).or_else(|| questions.told(question));
-        told.unwrap_or_else(|| {
-            let query: serde_json::Value = serde_json::from_slice(question).unwrap_or_default();
-            admin::refusals::for_older_peer(&history.incidents, query["consumer"].as_str())
-        })
+/// Handles the requests of other nodes.
+fn peer_handler(gateway: &Gateway) -> Knows {
+    let (questions, history) = (gateway.mcp.questions.clone(), Arc::clone(&gateway.history));
+    Arc::new(move |request: &[u8]| match PeerRequest::decode(request) {
+        Ok(PeerRequest::Ledger(query)) => history.respond(query),
+        Ok(PeerRequest::McpResponse(response)) => questions.deliver_from_peer(&response),
+        Ok(PeerRequest::Refusals(consumer)) => {
+            admin::refusals::for_older_peer(&history.incidents, consumer.as_deref())
+        }
+        // The sender cannot parse an empty reply, and reports that this node runs another version.
+        Err(_unknown) => Vec::new(),
     })
 }
 

@@ -17,7 +17,7 @@ use crate::incidents::Search;
 /// One call has this long.
 const WITHIN: Duration = Duration::from_secs(5);
 /// Tells these questions from others that nodes ask.
-const PREFIX: &str = "ledger:";
+pub const PREFIX: &str = "ledger:";
 
 /// A node, and the runtime where its connections live.
 #[derive(Clone)]
@@ -52,12 +52,8 @@ pub struct Answered<T> {
 }
 
 impl Question {
-    /// None where it is about something else.
-    pub fn read(bytes: &[u8]) -> Option<Self> {
-        serde_json::from_slice(bytes.strip_prefix(PREFIX.as_bytes())?).ok()
-    }
-
-    fn bytes(&self) -> Bytes {
+    /// The encoding on the wire.
+    pub fn bytes(&self) -> Bytes {
         format!("{PREFIX}{}", serde_json::json!(self)).into()
     }
 }

@@ -4,14 +4,13 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use bytes::Bytes;
 use hashbrown::HashMap;
-use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use tokio::sync::mpsc;
 use tollgate_api::mcp::Message;
 
 use crate::member::Member;
+use crate::peer::PeerRequest;
 
 /// What the ids of such questions begin with.
 const MARK: &str = "tollgate:";
@@ -30,12 +29,6 @@ pub(super) struct Waiting {
     call: u64,
     questions: Questions,
     answers: mpsc::Receiver<Answered>,
-}
-
-/// What nodes tell each other of it.
-#[derive(Serialize, Deserialize)]
-struct Told {
-    mcp_answer: Box<RawValue>,
 }
 
 impl Questions {
@@ -57,18 +50,16 @@ impl Questions {
         if self.take(message) {
             return true;
         }
-        let Ok(mcp_answer) = serde_json::from_slice(&message.to_json()) else { return false };
-        let told = serde_json::to_vec(&Told { mcp_answer }).unwrap_or_default();
-        let asked = member.node.inquiry().clone().ask(Bytes::from(told), WITHIN);
+        let Ok(response) = serde_json::from_slice(&message.to_json()) else { return false };
+        let asked = member.node.inquiry().clone().ask(PeerRequest::McpResponse(response).encode(), WITHIN);
         let heard = member.runtime().spawn(asked).await.unwrap_or_default();
         heard.iter().any(|one| one.answer.as_ref().is_ok_and(|answer| &answer[..] == TAKEN))
     }
 
-    /// What this node says to another one that has an answer. None: it asks for something else.
-    pub(crate) fn told(&self, question: &[u8]) -> Option<Vec<u8>> {
-        let Told { mcp_answer } = serde_json::from_slice(question).ok()?;
-        let is_taken = Message::read(mcp_answer.get().as_bytes()).is_ok_and(|message| self.take(&message));
-        Some(if is_taken { TAKEN.to_vec() } else { b"false".to_vec() })
+    /// Delivers a client's response that another node received. Returns the reply to that node.
+    pub(crate) fn deliver_from_peer(&self, response: &RawValue) -> Vec<u8> {
+        let is_taken = Message::read(response.get().as_bytes()).is_ok_and(|message| self.take(&message));
+        if is_taken { TAKEN.to_vec() } else { b"false".to_vec() }
     }
 
     fn take(&self, message: &Message) -> bool {
@@ -120,13 +111,11 @@ mod tests {
             Message::read(text.as_bytes()).unwrap()
         };
         let told = |message: &Message| {
-            let mcp_answer = serde_json::from_slice(&message.to_json()).unwrap();
-            questions.told(&serde_json::to_vec(&Told { mcp_answer }).unwrap())
+            questions.deliver_from_peer(&serde_json::from_slice::<Box<RawValue>>(&message.to_json()).unwrap())
         };
         assert!(questions.take(&answer(&waiting.id(1))));
-        assert_eq!(told(&answer(&waiting.id(0))).unwrap(), TAKEN);
-        assert_eq!(told(&answer("tollgate:0:0")).unwrap(), b"false");
-        assert_eq!(questions.told(br#"{"consumer":null}"#), None);
+        assert_eq!(told(&answer(&waiting.id(0))), b"true");
+        assert_eq!(told(&answer("tollgate:0:0")), b"false");
         assert_eq!([waiting.next().await.unwrap().0, waiting.next().await.unwrap().0], [1, 0]);
         let late = answer(&waiting.id(0));
         drop(waiting);

@@ -1,0 +1,70 @@
+//! The requests that nodes send each other through [`tollgate_cluster::run::Node::inquiry`].
+//!
+//! The encodings are released and must not change. The cluster crate handles the data format query on this channel itself.
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+use tollgate_ledger::cluster::{PREFIX, Question};
+
+/// A request from another node.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum PeerRequest {
+    /// A query for volumes or incidents. Encoded as [`PREFIX`] followed by JSON.
+    #[serde(skip)]
+    Ledger(Question),
+    /// An MCP client's response, for the node on which the call waits. The reply is `true` if that is this node.
+    #[serde(rename = "mcp_answer")]
+    McpResponse(Box<RawValue>),
+    /// A query for the refusals of one consumer or of all. Only version 0.1.0 sends it.
+    #[serde(rename = "consumer")]
+    Refusals(Option<String>),
+}
+
+impl PeerRequest {
+    /// Fails for a request that only a newer version knows.
+    pub(crate) fn decode(bytes: &[u8]) -> serde_json::Result<Self> {
+        match bytes.strip_prefix(PREFIX.as_bytes()) {
+            Some(query) => serde_json::from_slice(query).map(Self::Ledger),
+            None => serde_json::from_slice(bytes),
+        }
+    }
+
+    pub(crate) fn encode(&self) -> Bytes {
+        match self {
+            Self::Ledger(query) => query.bytes(),
+            Self::McpResponse(_) | Self::Refusals(_) => {
+                serde_json::to_vec(self).expect("these variants are plain JSON").into()
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_released_encodings_are_unchanged() {
+        let digest = format!("{:?}", [7; 32]).replace(' ', "");
+        let search = r#"{"filters":[["kind","cut"]],"near_ms":null,"since_ms":1,"until_ms":2}"#;
+        #[rustfmt::skip]
+        let rows = [
+            (r#"ledger:"Holds""#,                        "Ledger(Holds"),
+            (&format!(r#"ledger:{{"Has":{digest}}}"#),       "Ledger(Has("),
+            (&format!(r#"ledger:{{"Piece":[{digest},9]}}"#), "Ledger(Piece("),
+            (&format!(r#"ledger:{{"Incidents":{search}}}"#), "Ledger(Incidents("),
+            (r#"{"mcp_answer":{"id":"a","result":{}}}"#, "McpResponse("),
+            (r#"{"consumer":"a/b"}"#,                    "Refusals(Some("),
+            (r#"{"consumer":null}"#,                     "Refusals(None"),
+        ];
+        for (bytes, variant) in rows {
+            let request = PeerRequest::decode(bytes.as_bytes()).unwrap();
+            assert!(format!("{request:?}").starts_with(variant), "{bytes}: {request:?}");
+            assert_eq!(request.encode(), bytes);
+        }
+        for unknown in [r#"ledger:"Newer""#, r#"{"newer":1}"#, ""] {
+            assert!(PeerRequest::decode(unknown.as_bytes()).is_err(), "{unknown}");
+        }
+    }
+}
