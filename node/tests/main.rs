@@ -2,6 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a failed unwrap fails the test")]
 
+mod admin_api;
 mod agents;
 mod ample_budgets;
 mod azure;

@@ -3,8 +3,9 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use http::{HeaderMap, StatusCode};
-use serde_json::{Value, json};
+use http::HeaderMap;
+use schemars::JsonSchema;
+use serde::Serialize;
 use tollgate_cluster::state::history::{Audited, Record};
 use tollgate_cluster::wallet::clock;
 use tollgate_ratelimit::Ledger;
@@ -13,14 +14,40 @@ use tollgate_ratelimit::ledger::Booked;
 use tollgate_ratelimit::money::format_usd;
 use tollgate_ratelimit::unit::Unit;
 
-use super::answers::{Denied, value};
+use super::Admin;
 use super::question::{self, decoded, moment_ms, pairs};
-use super::{Admin, Answer};
+use super::reply::{ApiError, Json, JsonResult};
+use super::route::{Call, Parameter, Values};
 
 /// Where a caller says its name, percent-encoded.
 pub(crate) const OPERATOR: &str = "x-tollgate-operator";
 const MOST_NAME_BYTES: usize = 100;
 const USUAL_LIMIT: usize = 100;
+
+pub(super) const PARAMETERS: [Parameter; 6] = [
+    Parameter::new("resource", Values::Text, "Only changes whose resource contains this text."),
+    Parameter::new("by", Values::Text, "Only changes whose operator contains this text."),
+    question::SINCE,
+    question::UNTIL,
+    question::TIME_ZONE,
+    Parameter::new("limit", Values::PositiveInteger, "The max number of changes. The default is 100."),
+];
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct AuditLog {
+    changes: Vec<AuditRecord>,
+    /// Whether the limit left out older changes.
+    more: bool,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct AuditRecord {
+    at_ms: u64,
+    by: String,
+    action: String,
+    resource: String,
+    detail: String,
+}
 
 pub(super) fn operator(headers: &HeaderMap, peer: SocketAddr) -> String {
     let name = decoded(headers.get(OPERATOR).and_then(|name| name.to_str().ok()).unwrap_or("somebody"));
@@ -42,20 +69,20 @@ pub(super) fn acted(admin: &Admin, path: &str, by: String) {
 }
 
 /// Answers `/v1/audit`.
-pub(super) fn answer(admin: &Admin, query: Option<&str>) -> Result<Answer, Denied> {
+pub(super) async fn list(Call { admin, uri, .. }: Call) -> JsonResult<AuditLog> {
     let cluster = &admin.gateway.history.cluster;
-    cluster.catch_up().map_err(|why| Denied::unavailable(format!("no current answer: {why}")))?;
+    cluster.catch_up().map_err(|why| ApiError::unavailable(format!("no current answer: {why}")))?;
     let mut all: Vec<Arc<Audited>> = cluster.look(|state| {
         let given = state.quota().adjustments().filter_map(|booked| given(state.quota(), booked));
         state.history().audit.iter().cloned().chain(given.map(Arc::new)).collect()
     });
     all.sort_by_key(|one| one.at);
-    let limit = filter(&mut all, query).map_err(Denied::bad)?;
+    let limit = filter(&mut all, uri.query()).map_err(ApiError::bad_request)?;
     let shown = all.iter().rev().take(limit).map(|one| {
-        let Audited { at, by, action, resource, detail } = &**one;
-        json!({"at_ms": at.0, "by": by, "action": action, "resource": resource, "detail": detail})
+        let Audited { at, by, action, resource, detail } = Audited::clone(one);
+        AuditRecord { at_ms: at.0, by, action, resource, detail }
     });
-    Ok(value(StatusCode::OK, &json!({"changes": shown.collect::<Value>(), "more": all.len() > limit})))
+    Ok(Json(AuditLog { changes: shown.collect(), more: all.len() > limit }))
 }
 
 /// Leaves what the query asks for, and says how many of them.
@@ -69,7 +96,7 @@ fn filter(all: &mut Vec<Arc<Audited>>, query: Option<&str>) -> Result<usize, Str
             "resource" => all.retain(|one| matches(&pattern, &one.resource.to_lowercase())),
             "by" => all.retain(|one| matches(&pattern, &one.by.to_lowercase())),
             "since" | "until" => {
-                let at = moment_ms((name, value), &now)?;
+                let at = moment_ms(name, value, &now)?;
                 all.retain(|one| (one.at.0 >= at) == (name == "since"));
             }
             "limit" => limit = question::count(name, value)?,

@@ -2,17 +2,18 @@
 
 use std::collections::BTreeMap;
 
-use http::StatusCode;
-use serde_json::{Value, json};
+use schemars::JsonSchema;
+use serde::Serialize;
 use tollgate_cluster::wallet::clock;
-use tollgate_ratelimit::budget::Budget;
+use tollgate_ratelimit::budget::{Budget, Enforcement, OnExhausted};
 use tollgate_ratelimit::ledger::BucketView;
 use tollgate_ratelimit::time::Timestamp;
+use tollgate_ratelimit::unit::Unit;
 use tollgate_ratelimit::window::Window;
 
-use super::Answer;
-use super::answers::value;
-use crate::member::Member;
+use super::reply::Json;
+use super::route::Call;
+use super::schemas;
 
 /// So many buckets of a budget are listed.
 const MOST_BUCKETS: usize = 1_000;
@@ -20,9 +21,60 @@ const MOST_BUCKETS: usize = 1_000;
 /// So many buckets are looked at while nothing is written: less than a millisecond.
 const MOST_AT_ONCE: u32 = 2_000;
 
+#[derive(Serialize, JsonSchema)]
+pub(super) struct BudgetList {
+    budgets: Vec<BudgetStatus>,
+}
+
+/// A budget in its current window. Costs are in nano-USD.
+#[derive(Serialize, JsonSchema)]
+struct BudgetStatus {
+    name: String,
+    #[serde(with = "schemas::Unit")]
+    unit: Unit,
+    limit: u64,
+    #[serde(with = "schemas::Enforcement")]
+    enforcement: Enforcement,
+    #[serde(with = "schemas::OnExhausted")]
+    on_exhausted: OnExhausted,
+    /// The unit's name.
+    counts: String,
+    divided_by: Vec<String>,
+    spent: u64,
+    /// Leased to nodes and not yet spent.
+    held: u64,
+    /// The lowest balance of any bucket.
+    left: i64,
+    /// The sum of manual adjustments.
+    adjusted: i64,
+    /// The bucket with the lowest balance, if the budget is divided.
+    left_for: Option<String>,
+    /// When that bucket is full again. Null for never.
+    whole_ms: Option<u64>,
+    /// The amount reserved for each region.
+    reserved: BTreeMap<String, u64>,
+    /// At most 1,000.
+    buckets: Vec<BucketStatus>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct BucketStatus {
+    key: String,
+    r#for: String,
+    from_ms: u64,
+    until_ms: u64,
+    whole_ms: Option<u64>,
+    allowed: i64,
+    spent: u64,
+    leased: u64,
+    left: i64,
+    forfeited: u64,
+    adjusted: i64,
+}
+
 /// Answers `/v1/budgets`.
-pub(super) fn answer(member: &Member) -> Answer {
-    let replica = member.node.replica();
+pub(super) async fn list(Call { admin, .. }: Call) -> Json<BudgetList> {
+    let replica = admin.gateway.member.node.replica();
     // What nobody wants any more is remembered, and nothing that an operator has.
     let (now, budgets) = replica.look(|state| {
         let ledger = state.quota();
@@ -41,16 +93,19 @@ pub(super) fn answer(member: &Member) -> Answer {
         next = then;
     }
     let all = budgets.iter().map(|(id, budget)| {
-        let mut shown = one(budget, &buckets.remove(id).unwrap_or_default(), now);
-        shown["reserved"] =
-            json!(replica.look(|state| state.quota().reserved(*id).cloned().unwrap_or_default()));
-        shown
+        let reserved = replica.look(|state| state.quota().reserved(*id).cloned().unwrap_or_default());
+        one(budget, &buckets.remove(id).unwrap_or_default(), reserved, now)
     });
-    value(StatusCode::OK, &json!({"budgets": all.collect::<Vec<_>>()}))
+    Json(BudgetList { budgets: all.collect() })
 }
 
 /// What is `left` is that of the bucket that has least, `left_for` says which.
-fn one(budget: &Budget, buckets: &[BucketView], now: Timestamp) -> Value {
+fn one(
+    budget: &Budget,
+    buckets: &[BucketView],
+    reserved: BTreeMap<String, u64>,
+    now: Timestamp,
+) -> BudgetStatus {
     let current = || buckets.iter().filter(|bucket| bucket.window.start <= now && now < bucket.window.end);
     let scarcest = current().min_by_key(|bucket| bucket.free);
     let (most, is_rolling) = match &budget.window {
@@ -64,38 +119,39 @@ fn one(budget: &Budget, buckets: &[BucketView], now: Timestamp) -> Value {
     };
     let per: Vec<String> = budget.per.iter().map(ToString::to_string).collect();
     let spent = current().map(|bucket| if is_rolling { bucket.missing } else { bucket.spent });
-    json!({
-        "name": budget.name,
-        "unit": budget.unit,
-        "limit": budget.limit,
-        "enforcement": budget.enforcement,
-        "on_exhausted": budget.on_exhausted,
-        "counts": budget.unit.name(),
-        "divided_by": per,
-        "spent": spent.fold(0, u64::saturating_add),
-        "held": current().map(|bucket| bucket.outstanding).fold(0, u64::saturating_add),
-        "left": i64::try_from(scarcest.map_or(i128::from(most), |bucket| bucket.free)).unwrap_or(i64::MAX),
-        "adjusted": current().map(|bucket| bucket.adjusted).fold(0, i64::saturating_add),
-        "left_for": scarcest.filter(|_| !per.is_empty()).map(|bucket| bucket.name.key.describe(&budget.per)),
-        "whole_ms": whole.and_then(known),
-        "buckets": buckets.iter().take(MOST_BUCKETS).map(|bucket| listed(budget, bucket)).collect::<Vec<_>>(),
-    })
+    BudgetStatus {
+        reserved,
+        name: budget.name.clone(),
+        unit: budget.unit.clone(),
+        limit: budget.limit,
+        enforcement: budget.enforcement,
+        on_exhausted: budget.on_exhausted,
+        counts: budget.unit.name().to_owned(),
+        spent: spent.fold(0, u64::saturating_add),
+        held: current().map(|bucket| bucket.outstanding).fold(0, u64::saturating_add),
+        left: i64::try_from(scarcest.map_or(i128::from(most), |bucket| bucket.free)).unwrap_or(i64::MAX),
+        adjusted: current().map(|bucket| bucket.adjusted).fold(0, i64::saturating_add),
+        left_for: scarcest.filter(|_| !per.is_empty()).map(|bucket| bucket.name.key.describe(&budget.per)),
+        divided_by: per,
+        whole_ms: whole.and_then(known),
+        buckets: buckets.iter().take(MOST_BUCKETS).map(|bucket| listed(budget, bucket)).collect(),
+    }
 }
 
-fn listed(budget: &Budget, bucket: &BucketView) -> Value {
-    json!({
-        "key": bucket.name.key.0,
-        "for": bucket.name.key.describe(&budget.per),
-        "from_ms": bucket.window.start.0,
-        "until_ms": bucket.window.end.0,
-        "whole_ms": known(bucket.whole),
-        "allowed": i64::try_from(bucket.allowed).unwrap_or(i64::MAX),
-        "spent": bucket.spent,
-        "leased": bucket.outstanding,
-        "left": i64::try_from(bucket.free).unwrap_or(i64::MAX),
-        "forfeited": bucket.forfeited,
-        "adjusted": bucket.adjusted,
-    })
+fn listed(budget: &Budget, bucket: &BucketView) -> BucketStatus {
+    BucketStatus {
+        key: bucket.name.key.0.to_string(),
+        r#for: bucket.name.key.describe(&budget.per),
+        from_ms: bucket.window.start.0,
+        until_ms: bucket.window.end.0,
+        whole_ms: known(bucket.whole),
+        allowed: i64::try_from(bucket.allowed).unwrap_or(i64::MAX),
+        spent: bucket.spent,
+        leased: bucket.outstanding,
+        left: i64::try_from(bucket.free).unwrap_or(i64::MAX),
+        forfeited: bucket.forfeited,
+        adjusted: bucket.adjusted,
+    }
 }
 
 /// None for never.

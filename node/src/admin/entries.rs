@@ -2,11 +2,10 @@
 //! a reason and a name, that stands beside what was spent: so a strict budget never lets more be spent than its limit and what was
 //! given. The same id is entered once, however often it is said.
 
-use http::{Request, StatusCode, header};
-use http_body_util::{BodyExt as _, Limited};
-use hyper::body::Incoming;
-use serde::Deserialize;
-use serde_json::{Value, json};
+use http::StatusCode;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use tollgate_cluster::state::{Applied, Proposal};
 use tollgate_cluster::wallet::clock;
 use tollgate_ratelimit::budget::{BucketName, Budget, BudgetId, Key};
@@ -17,54 +16,75 @@ use tollgate_ratelimit::ledger::{Booked, BucketView};
 use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::{Command, Ledger};
 
-use super::Answer;
-use super::answers::{Denied, problem, value};
 use super::nodes::{CATCH_UP, caught_up, on};
-use crate::member::Member;
+use super::reply::{ApiError, JSON, Json, JsonResult};
+use super::route::Call;
 
 pub(super) const GIVE: &str = "/v1/budgets/give";
-pub(super) const RESET: &str = "/v1/budgets/reset";
-/// No wish is longer.
-const MOST_BYTES: usize = 64 << 10;
 /// So many keys are named to somebody who named none of them.
 const MOST_NAMED: usize = 20;
 /// Who did it, where nobody says.
 const SOMEBODY: &str = "admin API";
 
 /// What an operator sends.
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-struct Wish {
+pub(super) struct Wish {
     /// Its name; without its namespace, if there is but one.
     budget: String,
     /// Which bucket of a divided budget.
     #[serde(rename = "for")]
     whom: Option<String>,
     /// As in manifests; only to give.
+    #[schemars(extend("type" = ["string", "number", "null"]))]
     amount: Option<Value>,
     reason: String,
     by: Option<String>,
     id: Option<String>,
 }
 
-/// Enters what a request asks for, and answers with the entry.
-pub(super) async fn enter(member: &Member, request: Request<Incoming>) -> Answer {
-    let gives = request.uri().path() == GIVE;
-    match entered(member, request, gives).await {
-        Ok(entry) => value(StatusCode::OK, &entry),
-        Err(denied) => denied.into(),
-    }
+#[derive(Serialize, JsonSchema)]
+pub(super) struct AdjustmentLog {
+    entries: Vec<AdjustmentRecord>,
 }
 
-async fn entered(member: &Member, request: Request<Incoming>, gives: bool) -> Result<Value, Denied> {
-    let wish = read(request).await?;
+/// A manual adjustment of a budget.
+#[derive(Serialize, JsonSchema)]
+pub(super) struct AdjustmentRecord {
+    id: String,
+    at_ms: u64,
+    by: String,
+    reason: String,
+    changes: Vec<BucketChange>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct BucketChange {
+    budget: Option<String>,
+    counts: Option<String>,
+    key: String,
+    r#for: Option<String>,
+    from_ms: Option<u64>,
+    amount: i64,
+}
+
+/// Enters what a request asks for, and answers with the entry.
+pub(super) async fn enter(Call { admin, uri, body, .. }: Call) -> JsonResult<AdjustmentRecord> {
+    // A page in a browser on this machine can send anything without asking, but not this type.
+    if body.media_type != JSON {
+        let why = format!("expected the content type {JSON}, `{}` came", body.media_type);
+        return Err(ApiError::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, why));
+    }
+    let (member, gives) = (&admin.gateway.member, uri.path() == GIVE);
+    let wish: Wish = body.json().await?;
     if gives != wish.amount.is_some() {
-        return Err(bad("amount: expected one to give, and none to begin anew"));
+        return Err(ApiError::bad_request("amount: expected one to give, and none to begin anew"));
     }
     let id = wish.id.clone().unwrap_or_else(|| format!("{:016x}", rand::random::<u64>()));
-    let unsure = |why: String| Denied {
-        status: StatusCode::SERVICE_UNAVAILABLE,
-        why: format!("it is not certain that anything was entered; do it again with the id {id}: {why}"),
+    let unsure = |why: String| {
+        ApiError::unavailable(format!(
+            "it is not certain that anything was entered; do it again with the id {id}: {why}"
+        ))
     };
     caught_up(member).await.map_err(unsure)?;
     let entries = member.node.replica().look(|state| entries(state.quota(), &wish, &id, clock::stamp()))?;
@@ -79,21 +99,10 @@ async fn entered(member: &Member, request: Request<Incoming>, gives: bool) -> Re
     member.node.replica().look(|state| {
         let ledger = state.quota();
         let booked = ledger.adjustments().find(|booked| booked.entry.id == id);
-        booked.map(|booked| shown(ledger, booked)).ok_or_else(|| unsure("it is not in the log".to_owned()))
+        booked
+            .map(|booked| Json(shown(ledger, booked)))
+            .ok_or_else(|| unsure("it is not in the log".to_owned()))
     })
-}
-
-async fn read(request: Request<Incoming>) -> Result<Wish, Denied> {
-    let kind = request.headers().get(header::CONTENT_TYPE).and_then(|kind| kind.to_str().ok());
-    let kind = kind.unwrap_or_default().split(';').next().unwrap_or_default().trim();
-    // A page in a browser on this machine can send anything without asking, but not this type.
-    if !kind.eq_ignore_ascii_case("application/json") {
-        let why = format!("expected the content type application/json, `{kind}` came");
-        return Err(Denied { status: StatusCode::UNSUPPORTED_MEDIA_TYPE, why });
-    }
-    let body = Limited::new(request.into_body(), MOST_BYTES).collect().await;
-    let body = body.map_err(|error| bad(&format!("expected at most {MOST_BYTES} bytes: {error}")))?;
-    serde_json::from_slice(&body.to_bytes()).map_err(|error| bad(&format!("the body: {error}")))
 }
 
 /// A budget, and when it is looked at.
@@ -106,14 +115,16 @@ struct Looked<'l> {
 }
 
 /// What to enter: nothing where the id is known.
-fn entries(ledger: &Ledger, wish: &Wish, id: &str, now: Timestamp) -> Result<Vec<Adjustment>, Denied> {
+fn entries(ledger: &Ledger, wish: &Wish, id: &str, now: Timestamp) -> Result<Vec<Adjustment>, ApiError> {
     if ledger.adjustments().any(|booked| booked.entry.id == id) {
         return Ok(Vec::new());
     }
     let texts = [("reason", Some(&wish.reason)), ("by", wish.by.as_ref()), ("id", wish.id.as_ref())];
     for (field, text) in texts {
         if text.is_some_and(|text| text.chars().any(char::is_control)) {
-            return Err(bad(&format!("{field}: expected a line of text, without control characters")));
+            return Err(ApiError::bad_request(format!(
+                "{field}: expected a line of text, without control characters"
+            )));
         }
     }
     let (number, budget) = find(ledger, &wish.budget)?;
@@ -132,7 +143,7 @@ fn entries(ledger: &Ledger, wish: &Wish, id: &str, now: Timestamp) -> Result<Vec
     Ok(some.collect())
 }
 
-fn find<'l>(ledger: &'l Ledger, name: &str) -> Result<(BudgetId, &'l Budget), Denied> {
+fn find<'l>(ledger: &'l Ledger, name: &str) -> Result<(BudgetId, &'l Budget), ApiError> {
     let all = || ledger.budgets().filter(|(_, budget)| !budget.is_away());
     if let Some(found) = all().find(|(_, budget)| budget.name == name) {
         return Ok(found);
@@ -141,23 +152,23 @@ fn find<'l>(ledger: &'l Ledger, name: &str) -> Result<(BudgetId, &'l Budget), De
     let found: Vec<_> = all().filter(|(_, budget)| short(budget)).collect();
     match found.as_slice() {
         [one] => Ok(*one),
-        [] => {
-            Err(not_found(format!("there is no budget `{name}`; GET /v1/budgets names those that there are")))
-        }
+        [] => Err(ApiError::not_found(format!(
+            "there is no budget `{name}`; GET /v1/budgets names those that there are"
+        ))),
         several => {
             let names: Vec<&str> = several.iter().map(|(_, budget)| budget.name.as_str()).collect();
-            Err(not_found(format!("`{name}` is the name of several budgets: {}", names.join(", "))))
+            Err(ApiError::not_found(format!("`{name}` is the name of several budgets: {}", names.join(", "))))
         }
     }
 }
 
 /// More for one bucket in its window.
-fn given(looked: Looked<'_>, whom: Option<&str>, amount: &Value) -> Result<BucketAdjustment, Denied> {
+fn given(looked: Looked<'_>, whom: Option<&str>, amount: &Value) -> Result<BucketAdjustment, ApiError> {
     let Looked { number, budget, now, .. } = looked;
     let text = amount.as_str().map_or_else(|| amount.to_string(), str::to_owned);
     let amount = tollgate_crds::read_amount(&text, &budget.unit)
         .and_then(|amount| if amount > 0 { Ok(amount) } else { Err("more than nothing".to_owned()) })
-        .map_err(|expected| bad(&format!("amount: expected {expected}, `{text}` came")))?;
+        .map_err(|expected| ApiError::bad_request(format!("amount: expected {expected}, `{text}` came")))?;
     let window = budget.window.span_at(now).map(|span| span.start);
     let key = match (budget.per.is_empty(), whom) {
         (true, None) => Key::default(),
@@ -166,12 +177,12 @@ fn given(looked: Looked<'_>, whom: Option<&str>, amount: &Value) -> Result<Bucke
             several => return Err(unclear(budget, whom, several)),
         },
     };
-    let amount = i64::try_from(amount).map_err(|_| bad("amount: expected less"))?;
+    let amount = i64::try_from(amount).map_err(|_| ApiError::bad_request("amount: expected less"))?;
     Ok(BucketAdjustment { bucket: BucketName { budget: number, key }, window, amount })
 }
 
 /// What makes buckets whole: all that there are, or those that are meant.
-fn whole_again(looked: Looked<'_>, whom: Option<&str>) -> Result<Vec<BucketAdjustment>, Denied> {
+fn whole_again(looked: Looked<'_>, whom: Option<&str>) -> Result<Vec<BucketAdjustment>, ApiError> {
     let lacking = meant(looked, whom)?.into_iter().filter(|bucket| bucket.missing > 0);
     let changes: Vec<_> = lacking
         .map(|bucket| BucketAdjustment {
@@ -182,13 +193,13 @@ fn whole_again(looked: Looked<'_>, whom: Option<&str>) -> Result<Vec<BucketAdjus
         .collect();
     if changes.is_empty() {
         let why = format!("{} is whole: nothing of it was spent in this window", looked.budget.name);
-        return Err(Denied { status: StatusCode::CONFLICT, why });
+        return Err(ApiError::conflict(why));
     }
     Ok(changes)
 }
 
 /// The open buckets of the current window that `whom` names; all of them where it names nobody.
-fn meant(looked: Looked<'_>, whom: Option<&str>) -> Result<Vec<BucketView>, Denied> {
+fn meant(looked: Looked<'_>, whom: Option<&str>) -> Result<Vec<BucketView>, ApiError> {
     let Looked { ledger, number, budget, now } = looked;
     let current = |bucket: &BucketView| {
         bucket.name.budget == number && bucket.window.start <= now && now < bucket.window.end
@@ -201,15 +212,18 @@ fn meant(looked: Looked<'_>, whom: Option<&str>) -> Result<Vec<BucketView>, Deni
 }
 
 /// Names the keys that there are, or those among them that `whom` could mean.
-fn unclear(budget: &Budget, whom: Option<&str>, buckets: &[BucketView]) -> Denied {
+fn unclear(budget: &Budget, whom: Option<&str>, buckets: &[BucketView]) -> ApiError {
     let per: Vec<String> = budget.per.iter().map(ToString::to_string).collect();
     let came = whom.map(|whom| format!(", `{whom}` came")).unwrap_or_default();
     if per.is_empty() {
-        return bad(&format!("for: expected nothing, since {} is not divided{came}", budget.name));
+        return ApiError::bad_request(format!(
+            "for: expected nothing, since {} is not divided{came}",
+            budget.name
+        ));
     }
     if buckets.is_empty() {
         let (name, per) = (&budget.name, per.join(", "));
-        return bad(&format!(
+        return ApiError::bad_request(format!(
             "for: expected a {per} of whom something is counted, and there is none yet in this window of {name}"
         ));
     }
@@ -217,13 +231,12 @@ fn unclear(budget: &Budget, whom: Option<&str>, buckets: &[BucketView]) -> Denie
     let named: Vec<String> = named.collect();
     let more = buckets.len().saturating_sub(MOST_NAMED);
     let more = if more > 0 { format!(" or {more} more") } else { String::new() };
-    bad(&format!("for: expected one of {}{more}{came}", named.join("; ")))
+    ApiError::bad_request(format!("for: expected one of {}{more}{came}", named.join("; ")))
 }
 
-fn taken(applied: &Applied) -> Result<(), Denied> {
-    let refused = |why: String| Denied { status: StatusCode::CONFLICT, why };
+fn taken(applied: &Applied) -> Result<(), ApiError> {
     let Applied::Quota(outcomes) = applied else {
-        return Err(refused(format!("the ledger does not take it: {applied:?}")));
+        return Err(ApiError::conflict(format!("the ledger does not take it: {applied:?}")));
     };
     let rejected = outcomes.iter().find_map(|outcome| match outcome {
         Outcome::Rejected(why) => Some(why),
@@ -233,54 +246,47 @@ fn taken(applied: &Applied) -> Result<(), Denied> {
     });
     match rejected {
         None => Ok(()),
-        Some(Rejected::Invalid { field, .. }) if field == "buckets.window" => {
-            Err(refused("the window ended just now: look again whether it is still needed".to_owned()))
+        Some(Rejected::Invalid { field, .. }) if field == "buckets.window" => Err(ApiError::conflict(
+            "the window ended just now: look again whether it is still needed".to_owned(),
+        )),
+        Some(Rejected::Invalid { field, expected }) => {
+            Err(ApiError::bad_request(format!("{field}: expected {expected}")))
         }
-        Some(Rejected::Invalid { field, expected }) => Err(bad(&format!("{field}: expected {expected}"))),
-        Some(why) => Err(refused(format!("the ledger does not take it: {why:?}"))),
+        Some(why) => Err(ApiError::conflict(format!("the ledger does not take it: {why:?}"))),
     }
 }
 
 /// What operators entered, the oldest first.
-pub(super) async fn log(member: &Member) -> Answer {
-    if let Err(why) = caught_up(member).await {
-        return problem(StatusCode::SERVICE_UNAVAILABLE, &format!("no current answer: {why}"));
-    }
-    let all: Vec<Value> = member.node.replica().look(|state| {
+pub(super) async fn log(Call { admin, .. }: Call) -> JsonResult<AdjustmentLog> {
+    let member = &admin.gateway.member;
+    caught_up(member).await.map_err(|why| ApiError::unavailable(format!("no current answer: {why}")))?;
+    let entries = member.node.replica().look(|state| {
         let ledger = state.quota();
         ledger.adjustments().map(|booked| shown(ledger, booked)).collect()
     });
-    value(StatusCode::OK, &json!({"entries": all}))
+    Ok(Json(AdjustmentLog { entries }))
 }
 
-fn shown(ledger: &Ledger, Booked { at, entry }: &Booked) -> Value {
+fn shown(ledger: &Ledger, Booked { at, entry }: &Booked) -> AdjustmentRecord {
     let changes = entry.buckets.iter().map(|change| {
         let BucketAdjustment { bucket, window, amount } = change;
         let budget = ledger.numbered(bucket.budget);
-        json!({
-            "budget": budget.map(|budget| &budget.name),
-            "counts": budget.map(|budget| budget.unit.name()),
-            "key": bucket.key.0,
-            "for": budget.map(|budget| bucket.key.describe(&budget.per)),
-            "from_ms": window.map(|Timestamp(start_ms)| start_ms),
-            "amount": amount,
-        })
+        BucketChange {
+            budget: budget.map(|budget| budget.name.clone()),
+            counts: budget.map(|budget| budget.unit.name().to_owned()),
+            key: bucket.key.0.to_string(),
+            r#for: budget.map(|budget| bucket.key.describe(&budget.per)),
+            from_ms: window.map(|Timestamp(start_ms)| start_ms),
+            amount: *amount,
+        }
     });
-    json!({
-        "id": entry.id,
-        "at_ms": at.0,
-        "by": entry.by,
-        "reason": entry.reason,
-        "changes": changes.collect::<Vec<_>>(),
-    })
-}
-
-fn bad(why: &str) -> Denied {
-    Denied { status: StatusCode::BAD_REQUEST, why: why.to_owned() }
-}
-
-fn not_found(why: String) -> Denied {
-    Denied { status: StatusCode::NOT_FOUND, why }
+    AdjustmentRecord {
+        id: entry.id.clone(),
+        at_ms: at.0,
+        by: entry.by.clone(),
+        reason: entry.reason.clone(),
+        changes: changes.collect(),
+    }
 }
 
 #[cfg(test)]

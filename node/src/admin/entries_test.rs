@@ -1,5 +1,6 @@
 //! What operators wish, over a ledger in which somebody has spent.
 
+use serde_json::json;
 use tollgate_ratelimit::budget::{Enforcement, OnExhausted};
 use tollgate_ratelimit::cover::{Cover, Dimension};
 use tollgate_ratelimit::ledger::command::{Batch, Item, Keep, NodeId, SessionId, Target};
@@ -60,7 +61,7 @@ fn wished(ledger: &Ledger, wish: Value) -> Result<Vec<(String, i64)>, String> {
     let mut wish = wish;
     wish["reason"] = json!("why");
     let wish: Wish = serde_json::from_value(wish).expect("a wish");
-    let entries = entries(ledger, &wish, "id", NOW).map_err(|denied| denied.why)?;
+    let entries = entries(ledger, &wish, "id", NOW).map_err(|denied| denied.message)?;
     let changes = entries.into_iter().flat_map(|entry| entry.buckets);
     Ok(changes.map(|change| (change.bucket.key.0.into(), change.amount)).collect())
 }
@@ -106,9 +107,9 @@ fn the_same_id_is_entered_once() {
     let first = entries(&ledger, &wish, "id", NOW).expect("something was spent").remove(0);
     ledger.apply(&Command::Adjust(Box::new(first)), NOW);
     assert!(entries(&ledger, &wish, "id", NOW).is_ok_and(|again| again.is_empty()), "it is known");
-    let again = entries(&ledger, &wish, "other", NOW).expect_err("nothing was spent since").why;
+    let again = entries(&ledger, &wish, "other", NOW).expect_err("nothing was spent since").message;
     assert!(again.contains("is whole"), "{again}");
-    let booked: Vec<Value> = ledger.adjustments().map(|booked| shown(&ledger, booked)).collect();
+    let booked: Vec<Value> = ledger.adjustments().map(|booked| json!(shown(&ledger, booked))).collect();
     assert_eq!(booked[0]["changes"][0]["for"], "everybody");
     assert_eq!((&booked[0]["changes"][0]["amount"], &booked[0]["by"]), (&json!(30), &json!(SOMEBODY)));
 }

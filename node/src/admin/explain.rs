@@ -4,11 +4,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use http::{HeaderMap, Method, Request, StatusCode};
-use http_body_util::{BodyExt as _, Limited};
-use hyper::body::Incoming;
-use serde::Deserialize;
-use serde_json::{Value, json};
+use http::{HeaderMap, Method};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 use tollgate_cluster::wallet::clock;
 use tollgate_crds::{
     Allowed, Consumer, ConsumerTable, Entrance, Holder, KeptBudget, KeyRefused, RequestFacts, Rule, Snapshot,
@@ -16,20 +14,20 @@ use tollgate_crds::{
 use tollgate_ledger::cluster::Cluster;
 use tollgate_ledger::query::is_named;
 use tollgate_ledger::survey::Standing;
-use tollgate_ratelimit::budget::{BucketName, Enforcement, Key};
+use tollgate_ratelimit::budget::{BucketName, Enforcement, Key, OnExhausted};
 use tollgate_ratelimit::unit::Unit;
 use tollgate_ratelimit::window::Window;
 
-use super::answers::{Denied, value};
-use super::{Admin, Answer, forecast};
+use super::Admin;
+use super::forecast::{self, BucketForecast};
+use super::reply::{ApiError, Json, JsonResult};
+use super::route::Call;
 use crate::identity::consumer::ANONYMOUS;
 
-const MOST_BYTES: usize = 64 << 10;
-
 /// It is posted, so that no key stands in an address.
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-struct Call {
+pub(super) struct ExplainRequest {
     model: String,
     /// The key itself, or `consumer/name`.
     key: Option<String>,
@@ -39,25 +37,64 @@ struct Call {
     headers: BTreeMap<String, String>,
 }
 
+/// How a request would be handled. The fields of steps that it would not reach are absent.
+#[derive(Default, Serialize, JsonSchema)]
+pub(super) struct Explanation {
+    model: String,
+    #[serde(flatten)]
+    route: Option<MatchedRoute>,
+    #[serde(flatten)]
+    caller: Option<Caller>,
+    backends: Vec<BackendVerdict>,
+    /// Why the request would be refused. Null if it would be admitted.
+    refused: Option<String>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct MatchedRoute {
+    route: String,
+    gateway: String,
+    tags: String,
+    note: Option<&'static str>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Caller {
+    consumer: String,
+    team: Option<String>,
+    key: Option<String>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct BackendVerdict {
+    backend: String,
+    served_model: String,
+    priority: u32,
+    weight: u32,
+    priced: bool,
+    context_window_fallback: bool,
+    budgets: Vec<BucketForecast>,
+    /// Why a budget would not pay for this backend.
+    unpaid: Option<String>,
+    /// What that budget would do then.
+    #[schemars(with = "Option<super::schemas::OnExhausted>")]
+    then: Option<OnExhausted>,
+}
+
 /// Answers `/v1/explain`.
-pub(super) async fn answer(admin: &Admin, request: Request<Incoming>) -> Result<Answer, Denied> {
-    let body = Limited::new(request.into_body(), MOST_BYTES)
-        .collect()
-        .await
-        .map_err(|error| Denied::bad(error.to_string()))?;
-    let call: Call = serde_json::from_slice(&body.to_bytes())
-        .map_err(|error| Denied::bad(format!("the body: {error}")))?;
+pub(super) async fn explain(Call { admin, body, .. }: Call) -> JsonResult<Explanation> {
+    let call: ExplainRequest = body.json().await?;
     let headers = call.headers.iter().map(|(name, value)| Some((name.parse().ok()?, value.parse().ok()?)));
-    let mut headers = headers
-        .collect::<Option<HeaderMap>>()
-        .ok_or_else(|| Denied::bad("headers: expected names and values that HTTP allows".to_owned()))?;
+    let mut headers = headers.collect::<Option<HeaderMap>>().ok_or_else(|| {
+        ApiError::bad_request("headers: expected names and values that HTTP allows".to_owned())
+    })?;
     if let Ok(model) = call.model.parse() {
         headers.insert("x-ai-eg-model", model);
     }
-    let _told_as_it_is = tokio::time::timeout(super::nodes::CATCH_UP, budgets_are_kept(admin)).await;
-    let mut told = json!({"model": call.model, "backends": []});
-    told["refused"] = json!(follow(admin, (&call, &headers), &mut told).err());
-    Ok(value(StatusCode::OK, &told))
+    let _told_as_it_is = tokio::time::timeout(super::nodes::CATCH_UP, budgets_are_kept(&admin)).await;
+    let mut told = Explanation { model: call.model.clone(), ..Explanation::default() };
+    told.refused = follow(&admin, &call, &headers, &mut told).err();
+    Ok(Json(told))
 }
 
 /// The ledger hears of a budget a moment after it was made. A call would wait for that, too.
@@ -71,26 +108,35 @@ async fn budgets_are_kept(admin: &Admin) {
 }
 
 /// Writes down each step. An error is why the call would be refused.
-fn follow(admin: &Admin, (call, headers): (&Call, &HeaderMap), told: &mut Value) -> Result<(), String> {
+fn follow(
+    admin: &Admin,
+    call: &ExplainRequest,
+    headers: &HeaderMap,
+    told: &mut Explanation,
+) -> Result<(), String> {
     let config = admin.gateway.config.latest();
     let snapshot = &config.snapshot;
     let rule = rule(snapshot, call, headers);
-    if let Some(rule) = rule {
-        told["route"] = json!(rule.route.to_string());
-        told["gateway"] = json!(rule.gateway.to_string());
-        told["tags"] = json!(rule.tags.of(headers));
+    told.route = rule.map(|rule| {
         let guard = rule.access.as_ref().filter(|access| access.jwt.is_some() || access.api_keys.is_some());
-        told["note"] = json!(
-            guard.map(|_| "a SecurityPolicy guards this route; its own keys and tokens are not checked here")
-        );
-    }
+        let note =
+            guard.map(|_| "a SecurityPolicy guards this route; its own keys and tokens are not checked here");
+        MatchedRoute {
+            route: rule.route.to_string(),
+            gateway: rule.gateway.to_string(),
+            tags: rule.tags.of(headers),
+            note,
+        }
+    });
     let holder = holder(&snapshot.quota.consumers, call)?;
     let consumer = holder
         .map_or_else(|| consumer(&snapshot.quota.consumers, call), |holder| Ok(Some(&holder.consumer)))?;
     let api_key = holder.map(|holder| &*holder.key);
-    told["consumer"] = json!(consumer.map_or(ANONYMOUS, |one| &one.full_name));
-    told["team"] = json!(consumer.and_then(|one| one.team.as_ref()));
-    told["key"] = json!(api_key);
+    told.caller = Some(Caller {
+        consumer: consumer.map_or(ANONYMOUS, |one| &one.full_name).to_owned(),
+        team: consumer.and_then(|one| one.team.clone()),
+        key: api_key.map(str::to_owned),
+    });
     let rule = rule.ok_or_else(|| {
         format!("no route serves the model `{}` for this host and these headers", call.model)
     })?;
@@ -117,17 +163,15 @@ fn follow(admin: &Admin, (call, headers): (&Call, &HeaderMap), told: &mut Value)
         };
         backend(&admin.gateway.history.cluster, snapshot, &facts)
     });
-    let backends: Vec<Value> = backends.collect();
-    told["backends"] = json!(backends);
-    let mut ordinary = backends.iter().filter(|one| one["context_window_fallback"] == false);
-    let decides =
-        ordinary.find(|one| one["unpaid"].is_null() || one["then"] == "Refuse").or(backends.first());
-    let decides = decides.ok_or("the route has no usable backend")?;
-    decides["unpaid"].as_str().map_or(Ok(()), |why| Err(why.to_owned()))
+    told.backends = backends.collect();
+    let mut ordinary = told.backends.iter().filter(|one| !one.context_window_fallback);
+    let decides = ordinary.find(|one| one.unpaid.is_none() || one.then == Some(OnExhausted::Refuse));
+    let decides = decides.or(told.backends.first()).ok_or("the route has no usable backend")?;
+    decides.unpaid.clone().map_or(Ok(()), Err)
 }
 
 /// At the first listener that has one.
-fn rule<'s>(snapshot: &'s Snapshot, call: &Call, headers: &HeaderMap) -> Option<&'s Arc<Rule>> {
+fn rule<'s>(snapshot: &'s Snapshot, call: &ExplainRequest, headers: &HeaderMap) -> Option<&'s Arc<Rule>> {
     let host = call.host.as_deref().unwrap_or("localhost").to_ascii_lowercase();
     snapshot.listeners.iter().find_map(|listener| {
         let door = snapshot
@@ -136,7 +180,7 @@ fn rule<'s>(snapshot: &'s Snapshot, call: &Call, headers: &HeaderMap) -> Option<
     })
 }
 
-fn holder<'t>(table: &'t ConsumerTable, call: &Call) -> Result<Option<&'t Holder>, String> {
+fn holder<'t>(table: &'t ConsumerTable, call: &ExplainRequest) -> Result<Option<&'t Holder>, String> {
     let Some(key) = call.key.as_ref().filter(|_| !table.is_open()) else { return Ok(None) };
     let now_s = clock::stamp().0 / 1_000;
     let holder = match table.find(key.as_bytes(), now_s) {
@@ -150,7 +194,10 @@ fn holder<'t>(table: &'t ConsumerTable, call: &Call) -> Result<Option<&'t Holder
     Ok(Some(holder))
 }
 
-fn consumer<'t>(table: &'t ConsumerTable, call: &Call) -> Result<Option<&'t Arc<Consumer>>, String> {
+fn consumer<'t>(
+    table: &'t ConsumerTable,
+    call: &ExplainRequest,
+) -> Result<Option<&'t Arc<Consumer>>, String> {
     match &call.consumer {
         Some(name) => only(table.all().iter().filter(|one| is_named(name, &one.full_name)), "name").map(Some),
         None if table.is_open() => Ok(None),
@@ -166,7 +213,7 @@ fn only<T>(mut found: impl Iterator<Item = T>, what: &str) -> Result<T, String> 
     }
 }
 
-fn backend(cluster: &Cluster, snapshot: &Snapshot, facts: &RequestFacts<'_>) -> Value {
+fn backend(cluster: &Cluster, snapshot: &Snapshot, facts: &RequestFacts<'_>) -> BackendVerdict {
     let (quota, candidate) = (&snapshot.quota, facts.candidate);
     let price = quota.prices.find(&candidate.backend, &facts.upstream_model(), clock::stamp().day());
     let (mut budgets, mut verdicts) = (Vec::new(), Vec::new());
@@ -194,12 +241,17 @@ fn backend(cluster: &Cluster, snapshot: &Snapshot, facts: &RequestFacts<'_>) -> 
     let (unpaid, then) =
         verdicts.iter().filter(|(group, _)| !another_pays(*group)).find_map(|(_, why)| why.clone()).unzip();
     let unpaid = quota.budgets.unread(facts).map(|budget| format!("{budget} is rejected")).or(unpaid);
-    json!({
-        "backend": candidate.backend.name.to_string(), "served_model": facts.upstream_model(),
-        "priority": candidate.priority, "weight": candidate.weight, "priced": price.is_some(),
-        "context_window_fallback": candidate.is_context_fallback,
-        "budgets": budgets, "unpaid": unpaid, "then": then,
-    })
+    BackendVerdict {
+        backend: candidate.backend.name.to_string(),
+        served_model: facts.upstream_model().into_owned(),
+        priority: candidate.priority,
+        weight: candidate.weight,
+        priced: price.is_some(),
+        context_window_fallback: candidate.is_context_fallback,
+        budgets,
+        unpaid,
+        then,
+    }
 }
 
 /// A bucket that nobody has used is whole.

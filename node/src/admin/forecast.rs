@@ -2,38 +2,85 @@
 
 use std::cmp::Reverse;
 
-use http::StatusCode;
-use serde_json::{Value, json};
+use schemars::JsonSchema;
+use serde::Serialize;
 use tollgate_cluster::wallet::clock;
 use tollgate_ledger::cluster::Cluster;
 use tollgate_ledger::survey::{self, Standing};
+use tollgate_ratelimit::budget::Enforcement;
 use tollgate_ratelimit::time::Span;
 use tollgate_ratelimit::window::Window;
 
-use super::Answer;
-use super::answers::value;
+use super::reply::Json;
+use super::route::Call;
+use super::schemas;
 
-/// Answers `/v1/budgets/forecast`.
-pub(super) fn answer(cluster: &Cluster) -> Answer {
-    let mut scarcest = survey::scarcest(cluster, |_| {});
-    scarcest.sort_by_key(|one| Reverse(one.millionths()));
-    let buckets: Vec<Value> = scarcest.iter().map(|one| described(cluster, one)).collect();
-    value(StatusCode::OK, &json!({"now_ms": clock::stamp().0, "buckets": buckets}))
+#[derive(Serialize, JsonSchema)]
+pub(super) struct Forecast {
+    now_ms: u64,
+    buckets: Vec<BucketForecast>,
 }
 
-pub(super) fn described(cluster: &Cluster, standing: &Standing) -> Value {
+/// A bucket's spending so far and its projection. Costs are in nano-USD.
+#[derive(Serialize, JsonSchema)]
+pub(super) struct BucketForecast {
+    budget: String,
+    r#for: String,
+    counts: String,
+    #[serde(with = "schemas::Enforcement")]
+    enforcement: Enforcement,
+    /// Whether the window is rolling or shorter than an hour. Rate limits have no forecast.
+    is_rate: bool,
+    refill: Option<Refill>,
+    from_ms: u64,
+    until_ms: Option<u64>,
+    allowed: u64,
+    spent: u64,
+    left: u64,
+    /// Pairs of a time in milliseconds and the amount spent by then.
+    points: Vec<[u64; 2]>,
+    /// The projected spending at the end of the window.
+    forecast: Option<u64>,
+    runs_out_ms: Option<u64>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Refill {
+    amount: u64,
+    every_ms: u64,
+}
+
+/// Answers `/v1/budgets/forecast`.
+pub(super) async fn list(Call { admin, .. }: Call) -> Json<Forecast> {
+    let cluster = &admin.gateway.history.cluster;
+    let mut scarcest = survey::scarcest(cluster, |_| {});
+    scarcest.sort_by_key(|one| Reverse(one.millionths()));
+    let buckets = scarcest.iter().map(|one| described(cluster, one)).collect();
+    Json(Forecast { now_ms: clock::stamp().0, buckets })
+}
+
+pub(super) fn described(cluster: &Cluster, standing: &Standing) -> BucketForecast {
     let Standing { budget, bucket: (_, bucket), window, spent, allowed } = standing;
     let burn = standing.burn(cluster);
     let forecast = standing.forecast(&burn);
     let refill = match &budget.window {
-        Window::Rolling(rolling) => Some(json!({"amount": budget.limit, "every_ms": rolling.period_ms})),
+        Window::Rolling(rolling) => Some(Refill { amount: budget.limit, every_ms: rolling.period_ms }),
         Window::Fixed(_) | Window::Lifetime => None,
     };
-    json!({
-        "budget": budget.name, "for": bucket.key.describe(&budget.per), "counts": budget.unit.name(),
-        "enforcement": budget.enforcement, "is_rate": standing.is_rate(), "refill": refill,
-        "from_ms": window.start.0, "until_ms": (window.end < Span::ALWAYS.end).then_some(window.end.0),
-        "allowed": allowed, "spent": spent, "left": allowed.saturating_sub(*spent), "points": burn.points(),
-        "forecast": forecast.map(|one| one.spent), "runs_out_ms": forecast.and_then(|one| one.runs_out),
-    })
+    BucketForecast {
+        budget: budget.name.clone(),
+        r#for: bucket.key.describe(&budget.per),
+        counts: budget.unit.name().to_owned(),
+        enforcement: budget.enforcement,
+        is_rate: standing.is_rate(),
+        refill,
+        from_ms: window.start.0,
+        until_ms: (window.end < Span::ALWAYS.end).then_some(window.end.0),
+        allowed: *allowed,
+        spent: *spent,
+        left: allowed.saturating_sub(*spent),
+        points: burn.points().iter().map(|(at, spent)| [at.0, *spent]).collect(),
+        forecast: forecast.map(|one| one.spent),
+        runs_out_ms: forecast.and_then(|one| Some(one.runs_out?.0)),
+    }
 }

@@ -2,21 +2,23 @@
 
 use std::cmp::Reverse;
 
-use http::StatusCode;
+use schemars::JsonSchema;
 use serde::Serialize;
-use serde_json::json;
 use tollgate_ledger::cluster::{Answered, Question};
 use tollgate_ledger::incidents::{Finds, Incident, MOST_FOUND, Search};
 use tollgate_ledger::query::{Field, Filter};
 use tollgate_ratelimit::time::{DAY_MS, HOUR_MS};
 
-use super::answers::{Denied, value};
 use super::question::{self, moment_ms, pairs};
-use super::{Admin, Answer, spending};
+use super::reply::{ApiError, Json, JsonResult};
+use super::route::{Call, Parameter, Values};
+use super::spending;
 use crate::history::History;
 
+const KINDS: &[&str] = &["refused", "cut", "failed_over"];
+
 /// An incident and the node that recorded it.
-#[derive(Serialize)]
+#[derive(Serialize, JsonSchema)]
 pub(super) struct NodeIncident {
     #[serde(flatten)]
     pub(super) incident: Incident,
@@ -26,7 +28,7 @@ pub(super) struct NodeIncident {
 }
 
 /// A node whose records are missing from the result, in whole or in part.
-#[derive(Serialize)]
+#[derive(Serialize, JsonSchema)]
 pub(super) struct UnansweredNode {
     pub(super) node: u64,
     name: String,
@@ -34,32 +36,52 @@ pub(super) struct UnansweredNode {
 }
 
 /// The result of a search on all nodes.
-#[derive(Default, Serialize)]
+#[derive(Default, Serialize, JsonSchema)]
 pub(super) struct SearchResult {
     /// Newest first.
     pub(super) incidents: Vec<NodeIncident>,
     pub(super) unanswered: Vec<UnansweredNode>,
 }
 
+#[derive(Serialize, JsonSchema)]
+pub(super) struct IncidentList {
+    #[serde(flatten)]
+    result: SearchResult,
+    /// Whether the limit of 100 incidents was reached.
+    more: bool,
+    since_ms: u64,
+    until_ms: Option<u64>,
+    /// A message for each filter that matches no known name.
+    unmatched: Vec<String>,
+}
+
+pub(super) fn parameters() -> Vec<Parameter> {
+    let filters = Search::FIELDS.into_iter().filter(|name| *name != "kind").map(question::filter);
+    let kind = Parameter::new("kind", Values::OneOf(KINDS), "Only incidents of this kind.");
+    let at = Parameter::new("at", Values::Text, "A day, or a time with one hour before and after it.");
+    filters.chain([kind, at, question::SINCE, question::UNTIL, question::TIME_ZONE]).collect()
+}
+
 /// Answers `/v1/incidents`.
-pub(super) fn answer(admin: &Admin, query: Option<&str>) -> Result<Answer, Denied> {
-    let search = read(query).map_err(Denied::bad)?;
+pub(super) async fn list(Call { admin, uri, .. }: Call) -> JsonResult<IncidentList> {
+    let search = read(uri.query()).map_err(ApiError::bad_request)?;
     let result = search_cluster(&admin.gateway.history, &search)?;
     let suspects = search.filters.iter().filter(|_| result.incidents.is_empty());
     let unmatched = suspects.filter_map(|(name, pattern)| {
-        spending::unmatched(admin, &Filter { field: Field::named(name)?, pattern: pattern.clone() })
+        spending::unmatched(&admin, &Filter { field: Field::named(name)?, pattern: pattern.clone() })
     });
-    let answer = json!({
-        "incidents": result.incidents, "more": result.incidents.len() == MOST_FOUND,
-        "since_ms": search.since_ms, "until_ms": search.until_ms,
-        "unanswered": result.unanswered, "unmatched": unmatched.collect::<Vec<_>>(),
-    });
-    Ok(value(StatusCode::OK, &answer))
+    Ok(Json(IncidentList {
+        more: result.incidents.len() == MOST_FOUND,
+        since_ms: search.since_ms,
+        until_ms: search.until_ms,
+        unmatched: unmatched.collect(),
+        result,
+    }))
 }
 
 /// Searches the incidents of every node. Blocks.
-pub(super) fn search_cluster(history: &History, search: &Search) -> Result<SearchResult, Denied> {
-    let others = history.cluster.ask(&Question::Incidents(search.clone())).map_err(Denied::unavailable)?;
+pub(super) fn search_cluster(history: &History, search: &Search) -> Result<SearchResult, ApiError> {
+    let others = history.cluster.ask(&Question::Incidents(search.clone())).map_err(ApiError::unavailable)?;
     let node = history.cluster.node();
     let here = Answered {
         node: node.id(),
@@ -88,10 +110,10 @@ fn read(query: Option<&str>) -> Result<Search, String> {
     let (now, mut search) = (question::now(&pairs)?, Search::default());
     for (name, value) in &pairs {
         match name.as_str() {
-            "since" => search.since_ms = moment_ms((name, value), &now)?,
-            "until" => search.until_ms = Some(moment_ms((name, value), &now)?),
+            "since" => search.since_ms = moment_ms(name, value, &now)?,
+            "until" => search.until_ms = Some(moment_ms(name, value, &now)?),
             "at" => {
-                let at = moment_ms((name, value), &now)?;
+                let at = moment_ms(name, value, &now)?;
                 let is_day = !value.contains(':') && (value.contains('-') || value.ends_with("day"));
                 (search.since_ms, search.until_ms, search.near_ms) = if is_day {
                     (at, Some(at + DAY_MS), None)
@@ -100,7 +122,7 @@ fn read(query: Option<&str>) -> Result<Search, String> {
                 };
             }
             "time_zone" => {}
-            "kind" if !["refused", "cut", "failed_over"].contains(&value.as_str()) => {
+            "kind" if !KINDS.contains(&value.as_str()) => {
                 return Err(format!("kind: expected refused, cut or failed_over, `{value}` came"));
             }
             field if Search::FIELDS.contains(&field) => {

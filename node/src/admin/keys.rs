@@ -2,31 +2,26 @@
 
 use std::collections::HashMap;
 
-use http::{Request, StatusCode};
-use http_body_util::{BodyExt as _, Limited};
-use hyper::body::Incoming;
-use serde::Deserialize;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tollgate_cluster::state::resources::ResourceKey;
 use tollgate_crds::{Holder, Written};
 use tollgate_ledger::query::{Field, Query, Unanswered};
 use tollgate_ratelimit::ledger::rows::{Column, Grain, Term};
 
-use super::answers::{Denied, value};
-use super::resources::{Run, Wish, change};
-use super::{Admin, Answer};
-use crate::config::edit::Reach;
+use super::Admin;
+use super::reply::{ApiError, Json, JsonResult};
+use super::resources::{ChangeOptions, ChangeResult, Wish, change};
+use super::route::Call;
 use crate::config::entry::Holdings;
 
-pub(super) const PATH: &str = "/v1/keys";
-/// No wish is longer.
-const MOST_BYTES: usize = 64 << 10;
 /// So many of the newest rows in volumes are searched for the last use of keys.
 const SEARCHED_ROWS: u64 = 1_000_000;
 const NAMESPACE: &str = "default";
 
 /// What somebody wants of a Consumer's keys.
-#[derive(Clone, Debug, Deserialize)]
+#[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct KeyWish {
     /// `name` or `namespace/name`.
@@ -39,30 +34,47 @@ pub(super) struct KeyWish {
     remove: Option<String>,
 }
 
-#[derive(Clone, Debug, Deserialize)]
+#[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 struct End {
     name: String,
     not_after: String,
 }
 
+#[derive(Serialize, JsonSchema)]
+pub(super) struct KeyList {
+    keys: Vec<KeyStatus>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct KeyStatus {
+    consumer: String,
+    /// The key's name.
+    key: String,
+    not_after_ms: Option<u64>,
+    /// The hour of the last request with this key.
+    last_used: Option<String>,
+}
+
 /// Whose keys there are.
-pub(super) fn list(admin: &Admin) -> Answer {
+pub(super) async fn list(Call { admin, .. }: Call) -> Json<KeyList> {
     let config = admin.gateway.config.latest();
     let mut keys: Vec<&Holder> = config.snapshot.quota.consumers.keys().collect();
     keys.sort_by(|one, other| one.key.cmp(&other.key));
     // Keys are listed whatever is wrong with the ledger: somebody may have to revoke one.
-    let last = last_used(admin)
+    let last = last_used(&admin)
         .inspect_err(|why| tracing::warn!("the last use of keys is not known: {why:?}"))
         .unwrap_or_default();
     let shown = keys.into_iter().map(|Holder { consumer, key, not_after_s, .. }| {
         let name = key.strip_prefix(&*consumer.full_name).unwrap_or(key).trim_start_matches('/');
-        json!({
-            "consumer": consumer.full_name, "key": name, "not_after_ms": not_after_s.map(|at| at * 1_000),
-            "last_used": last.get(&**key),
-        })
+        KeyStatus {
+            consumer: consumer.full_name.clone(),
+            key: name.to_owned(),
+            not_after_ms: not_after_s.map(|at| at * 1_000),
+            last_used: last.get(&**key).cloned(),
+        }
     });
-    value(StatusCode::OK, &json!({"keys": shown.collect::<Vec<_>>()}))
+    Json(KeyList { keys: shown.collect() })
 }
 
 /// The hour of each key's last use, by its full name.
@@ -87,46 +99,41 @@ fn last_used(admin: &Admin) -> Result<HashMap<String, String>, Unanswered> {
 }
 
 /// Does what is wanted, or says why not.
-pub(super) async fn act(admin: &Admin, request: Request<Incoming>, by: &str) -> Answer {
-    let read = Limited::new(request.into_body(), MOST_BYTES).collect().await;
-    let bad = |why: String| Denied { status: StatusCode::BAD_REQUEST, why };
-    let wish = read.map_err(|error| bad(error.to_string()));
-    let wish = wish.and_then(|body| {
-        serde_json::from_slice::<KeyWish>(&body.to_bytes()).map_err(|error| bad(format!("the body: {error}")))
-    });
-    match wish {
-        Ok(wish) => change(admin, &Wish::Keys(wish), (Run::Real, Reach::Own), by).await,
-        Err(denied) => denied.into(),
-    }
+pub(super) async fn edit(Call { admin, operator, body, .. }: Call) -> JsonResult<ChangeResult> {
+    let wish = Wish::Keys(body.json().await?);
+    change(&admin, &wish, ChangeOptions::DEFAULT, &operator).await
 }
 
 impl KeyWish {
     /// The Consumer as it is to be written.
-    pub(super) fn written(&self, holdings: &Holdings) -> Result<Written, Denied> {
+    pub(super) fn written(&self, holdings: &Holdings) -> Result<Written, ApiError> {
         let (namespace, name) = self.consumer.split_once('/').unwrap_or((NAMESPACE, &self.consumer));
         let is_it =
             |key: &ResourceKey| key.kind == "Consumer" && key.namespace == namespace && key.name == name;
         let held = holdings.iter().find(|(key, _)| is_it(key)).map(|(_, held)| &held.entry.written);
         let mut object = match held {
-            Some(written) => written.as_written().ok_or_else(|| unfit("it has mistakes of its own"))?,
+            Some(written) => {
+                written.as_written().ok_or_else(|| ApiError::unprocessable("it has mistakes of its own"))?
+            }
             None if self.add.is_some() && self.end.is_none() => json!({
                 "apiVersion": "tollgate.dev/v1alpha1", "kind": "Consumer",
                 "metadata": {"namespace": namespace, "name": name}, "spec": {},
             }),
-            None => return Err(unfit(&format!("there is no Consumer {namespace}/{name}"))),
+            None => return Err(ApiError::unprocessable(format!("there is no Consumer {namespace}/{name}"))),
         };
         if object["spec"]["apiKeys"].is_null() {
             object["spec"]["apiKeys"] = json!([]);
         }
-        let keys =
-            object["spec"]["apiKeys"].as_array_mut().ok_or_else(|| unfit("spec.apiKeys is no list"))?;
+        let keys = object["spec"]["apiKeys"]
+            .as_array_mut()
+            .ok_or_else(|| ApiError::unprocessable("spec.apiKeys is no list"))?;
         self.edit(keys)?;
         let text = object.to_string();
         Ok(held.map_or_else(|| Written::plain("api", &text), |held| held.with_text(&text)))
     }
 
-    fn edit(&self, keys: &mut Vec<Value>) -> Result<(), Denied> {
-        let missing = |name: &str| unfit(&format!("{} has no key {name}", self.consumer));
+    fn edit(&self, keys: &mut Vec<Value>) -> Result<(), ApiError> {
+        let missing = |name: &str| ApiError::unprocessable(format!("{} has no key {name}", self.consumer));
         if let Some(mut add) = self.add.clone() {
             let like = add.as_object_mut().and_then(|fields| fields.remove("like"));
             let like = like.and_then(|like| keys.iter().find(|key| key["name"] == like).cloned());
@@ -136,7 +143,7 @@ impl KeyWish {
                 add["limitedTo"] = limits.clone();
             }
             if keys.iter().any(|key| key["name"] == add["name"]) {
-                return Err(unfit(&format!("{} has a key of that name", self.consumer)));
+                return Err(ApiError::unprocessable(format!("{} has a key of that name", self.consumer)));
             }
             keys.push(add);
         }
@@ -150,8 +157,4 @@ impl KeyWish {
         }
         Ok(())
     }
-}
-
-fn unfit(why: &str) -> Denied {
-    Denied { status: StatusCode::UNPROCESSABLE_ENTITY, why: why.to_owned() }
 }

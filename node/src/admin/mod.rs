@@ -1,40 +1,48 @@
 //! The admin API: is this node alive, is it ready, what does it count, what is wrong with its configuration. On a thread
 //! and a runtime of its own, so that it answers when requests overwhelm the rest.
+//!
+//! [`routes`] lists every operation. [`router`] and [`openapi`] are built from that table.
 
-mod answers;
 pub(crate) mod audit;
 mod budget_metrics;
 mod budgets;
+mod dashboard;
 mod entries;
 mod explain;
 mod forecast;
 mod incidents;
 mod keys;
 mod nodes;
+mod openapi;
 mod question;
 pub(crate) mod refusals;
 mod regions;
+mod reply;
 pub(crate) mod resources;
+mod route;
+mod router;
+mod routes;
+mod schemas;
 mod secrets;
 mod spending;
 pub(crate) mod starting;
+mod status;
 mod volumes;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use futures_util::FutureExt as _;
 use http::uri::Authority;
-use http::{HeaderMap, Method, Request, Response, StatusCode, Uri, header};
-use http_body_util::Full;
-use hyper::body::Incoming as IncomingBody;
+use http::{HeaderMap, Request, StatusCode, Uri, header};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use metrics_exporter_prometheus::PrometheusHandle;
 use tokio::net::TcpListener;
-use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, watch};
 
+use self::reply::ApiError;
 use crate::config::Store;
 use crate::kubernetes::JoinSecret;
 use crate::request::gateway::Gateway;
@@ -95,11 +103,12 @@ pub(crate) fn check(address: SocketAddr, token: Option<&str>) -> Result<(), Stri
 /// Serves until the process ends. Blocks: meant for a thread of its own.
 pub(crate) fn serve(listener: std::net::TcpListener, admin: Admin) -> std::io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let admin = Arc::new(admin);
+    let prometheus = admin.prometheus.clone();
+    let router = router::new(Arc::new(admin));
     runtime.block_on(async move {
         listener.set_nonblocking(true)?;
         let listener = TcpListener::from_std(listener)?;
-        tokio::spawn(upkeep(admin.prometheus.clone()));
+        tokio::spawn(upkeep(prometheus));
         loop {
             let (stream, peer) = match listener.accept().await {
                 Ok(accepted) => accepted,
@@ -110,11 +119,10 @@ pub(crate) fn serve(listener: std::net::TcpListener, admin: Admin) -> std::io::R
                     continue;
                 }
             };
-            let admin = Arc::clone(&admin);
+            let router = router.clone();
             tokio::spawn(async move {
                 let service = service_fn(move |request| {
-                    let admin = Arc::clone(&admin);
-                    async move { Ok::<_, std::convert::Infallible>(answer(&admin, request, peer).await) }
+                    router::respond(router.clone(), request, peer).map(Ok::<_, std::convert::Infallible>)
                 });
                 let mut builder = Builder::new(TokioExecutor::new());
                 builder.http1().timer(TokioTimer::new());
@@ -137,115 +145,16 @@ async fn upkeep(prometheus: PrometheusHandle) {
     }
 }
 
-type Answer = Response<Full<bytes::Bytes>>;
-
-/// Probes are answered at once. Questions may cost seconds, and wait for threads of their own.
-async fn answer(admin: &Arc<Admin>, request: Request<IncomingBody>, peer: SocketAddr) -> Answer {
-    let is_read = [Method::GET, Method::HEAD].contains(request.method());
-    match request.uri().path() {
-        "/healthz" if is_read => return answers::healthy(admin),
-        "/readyz" if is_read => return answers::ready(admin),
-        _ => {}
-    }
-    let room = if request.uri().path() == "/v1/ledger" { &admin.room.queries } else { &admin.room.questions };
-    let room = Arc::clone(room).acquire_owned().await;
-    let (admin, runtime) = (Arc::clone(admin), Handle::current());
-    let answered = tokio::task::spawn_blocking(move || {
-        let _also_when_the_client_has_left = room;
-        runtime.block_on(answer_question(&admin, request, peer))
-    });
-    answered.await.unwrap_or_else(|_| {
-        answers::problem(StatusCode::INTERNAL_SERVER_ERROR, "this can't be answered; the node's log says why")
-    })
-}
-
-async fn answer_question(admin: &Admin, request: Request<IncomingBody>, peer: SocketAddr) -> Answer {
-    let path = request.uri().path();
-    if path == "/" && request.method() == Method::GET && is_browser(request.headers()) {
-        return answers::dashboard();
-    }
-    if let Some(refusal) = barred(admin.token.as_deref(), &request) {
-        return refusal;
-    }
-    let by = audit::operator(request.headers(), peer);
-    if path == resources::PATH || path.strip_prefix(resources::PATH).is_some_and(|rest| rest.starts_with('/'))
-    {
-        return resources::answer(admin, request, &by).await;
-    }
-    if *request.method() == Method::POST && path == keys::PATH {
-        return keys::act(admin, request, &by).await;
-    }
-    if *request.method() == Method::POST && matches!(path, entries::GIVE | entries::RESET) {
-        return entries::enter(&admin.gateway.member, request).await;
-    }
-    if *request.method() == Method::POST && path == "/v1/explain" {
-        return explain::answer(admin, request).await.unwrap_or_else(Answer::from);
-    }
-    if *request.method() == Method::POST {
-        let answer = act(admin, (path, request.uri().query())).await;
-        if answer.status().is_success() {
-            audit::acted(admin, path, by);
-        }
-        return answer;
-    }
-    if request.method() != Method::GET && request.method() != Method::HEAD {
-        return answers::problem(StatusCode::METHOD_NOT_ALLOWED, "expected GET");
-    }
-    match path {
-        "/metrics" => answers::metrics(admin),
-        "/v1/status" => answers::status(admin),
-        "/v1/ledger" => spending::ledger(admin, request.uri().query()).await.unwrap_or_else(Answer::from),
-        "/v1/volumes" => volumes::list(admin),
-        "/v1/incidents" => incidents::answer(admin, request.uri().query()).unwrap_or_else(Answer::from),
-        "/v1/audit" => audit::answer(admin, request.uri().query()).unwrap_or_else(Answer::from),
-        "/v1/budgets/forecast" => forecast::answer(&admin.gateway.history.cluster),
-        "/v1/budgets" => budgets::answer(&admin.gateway.member),
-        keys::PATH => keys::list(admin),
-        "/v1/budgets/log" => entries::log(&admin.gateway.member).await,
-        "/v1/refusals" => refusals::answer(admin, request.uri().query()).unwrap_or_else(Answer::from),
-        "/v1/nodes" => answers::value(StatusCode::OK, &nodes::nodes(&admin.gateway.member)),
-        "/v1/regions" => regions::list(&admin.gateway.member.node),
-        "/openapi.json" => answers::openapi(),
-        "/" => answers::index(),
-        _ => answers::problem(StatusCode::NOT_FOUND, "no such path; GET / lists them"),
-    }
-}
-
-/// What changes something.
-async fn act(admin: &Admin, (path, query): (&str, Option<&str>)) -> Answer {
-    let member = &admin.gateway.member;
-    let node = path.strip_prefix("/v1/nodes/").and_then(|rest| rest.split_once('/'));
-    match (path, node) {
-        ("/v1/volumes/close", _) => volumes::close(admin),
-        ("/v1/nodes/leave", _) if let Err(why) = admin.gateway.history.archiver.may_leave() => {
-            answers::problem(StatusCode::CONFLICT, &why)
-        }
-        ("/v1/nodes/leave", _) => nodes::leave(member),
-        ("/v1/cluster/join-token", _) => secrets::join_token(admin, query).await,
-        ("/v1/cluster/gossip-key", _) => secrets::gossip_key(member).await,
-        (regions::RECOVER, _) => {
-            let (owned, query) = (Arc::clone(member), query.map(str::to_owned));
-            let done =
-                member.runtime().spawn(async move { regions::recover(&owned.node, query.as_deref()).await });
-            done.await
-                .unwrap_or_else(|why| answers::problem(StatusCode::INTERNAL_SERVER_ERROR, &why.to_string()))
-        }
-        ("/v1/regions/release", _) => regions::release(member, query).await,
-        ("/v1/snapshot", _) => nodes::snapshot(member).await,
-        (_, Some((id, "forget"))) => nodes::forget(member, id).await,
-        (_, Some((id, "promote"))) => nodes::promote(member, id).await,
-        (_, Some(_) | None) => answers::problem(StatusCode::METHOD_NOT_ALLOWED, "expected GET"),
-    }
-}
-
-/// The answer to who may not ask.
-fn barred(token: Option<&str>, request: &Request<IncomingBody>) -> Option<Answer> {
+/// Checks the token. Without one, rejects cross-site requests from browsers.
+fn authenticate<B>(token: Option<&str>, request: &Request<B>) -> Result<(), ApiError> {
     if token.is_none() && is_of_a_web_page(request.uri(), request.headers()) {
         let why = "without TOLLGATE_ADMIN_TOKEN, only what calls this address or localhost is answered, and no page of another site";
-        return Some(answers::problem(StatusCode::FORBIDDEN, why));
+        return Err(ApiError::new(StatusCode::FORBIDDEN, why));
     }
     let why = "expected the admin token as a bearer token; the commands send TOLLGATE_ADMIN_TOKEN";
-    (!authorized(token, request.headers())).then(|| answers::problem(StatusCode::UNAUTHORIZED, why))
+    authorized(token, request.headers())
+        .then_some(())
+        .ok_or_else(|| ApiError::new(StatusCode::UNAUTHORIZED, why))
 }
 
 /// Browsers reach loopback for any page: those say where a request comes from that changes something, and a name that was
@@ -259,11 +168,6 @@ fn is_of_a_web_page(uri: &Uri, headers: &HeaderMap) -> bool {
     let is_here = host.is_empty() || is_address || name == "localhost";
     let origin = text(header::ORIGIN).map(|origin| origin.trim_start_matches("http://"));
     !is_here || origin.is_some_and(|origin| origin != host)
-}
-
-fn is_browser(headers: &HeaderMap) -> bool {
-    let accepted = headers.get(header::ACCEPT).and_then(|value| value.to_str().ok());
-    accepted.is_some_and(|accepted| accepted.contains("text/html"))
 }
 
 /// Compared without an early end, so that the time tells nothing of how much was right.

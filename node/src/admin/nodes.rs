@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use http::StatusCode;
-use serde_json::{Value, json};
+use futures_util::future::Either;
+use schemars::JsonSchema;
+use serde::Serialize;
 use tokio::time::{Instant, sleep};
 use tollgate_cluster::gossip::view::Duty;
 use tollgate_cluster::state::cluster::{Change, MOST_PREFERRED, Setting};
@@ -11,8 +12,8 @@ use tollgate_cluster::state::nodes::Farewell;
 use tollgate_cluster::state::{Applied, Proposal};
 use tollgate_cluster::wallet::clock;
 
-use super::Answer;
-use super::answers::{problem, value};
+use super::reply::{Accepted, ApiError, Json, JsonResult};
+use super::route::Call;
 use crate::member::Member;
 
 /// An answer that has to be current waits this long for the leader.
@@ -24,103 +25,196 @@ const SNAPSHOT: Duration = Duration::from_mins(1);
 /// Between two looks whether it is done.
 pub(super) const LOOK: Duration = Duration::from_millis(50);
 
+#[derive(Serialize, JsonSchema)]
+pub(super) struct NodeStatus {
+    id: u64,
+    name: String,
+    address: String,
+    region: String,
+    zone: String,
+    /// `voter` or `learner`.
+    role: &'static str,
+    leader: bool,
+    /// Whether gossip sees the node. If not, the fields that it reports itself are null.
+    seen: bool,
+    stays_learner: Option<bool>,
+    duty: Option<&'static str>,
+    admin: Option<String>,
+    version: Option<String>,
+    applied: Option<u64>,
+}
+
+/// The cluster as this node sees it.
+#[derive(Serialize, JsonSchema)]
+pub(super) struct ClusterStatus {
+    id: String,
+    node: u64,
+    name: String,
+    address: String,
+    leader: Option<u64>,
+    failure: Option<String>,
+    term: u64,
+    last_entry: u64,
+    applied: u64,
+    lag: u64,
+    nodes: Vec<NodeStatus>,
+    wallet: WalletStatus,
+    journal: JournalStatus,
+    desk: BatcherStatus,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct WalletStatus {
+    /// Where leases come from: `region` or `cluster`.
+    from: &'static str,
+    leases: usize,
+    buckets: usize,
+    held: u64,
+    waiting: usize,
+    waited: u64,
+    refused: u64,
+    batches: u64,
+    items: u64,
+    round_trip_ms: u64,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct JournalStatus {
+    bytes: u64,
+    flushes: u64,
+    failure: Option<String>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct BatcherStatus {
+    entries: u64,
+    batches: u64,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct Forgotten {
+    forgotten: u64,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct Promoted {
+    promoted: u64,
+}
+
+/// The node will become a voter later.
+#[derive(Serialize, JsonSchema)]
+pub(super) struct PromotionPending {
+    preferred: u64,
+    waits: &'static str,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct Leaving {
+    leaving: u64,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct SnapshotWritten {
+    node: u64,
+    entry: u64,
+}
+
+type Promotion = Either<Json<Promoted>, Accepted<PromotionPending>>;
+
+pub(super) async fn list(Call { admin, .. }: Call) -> Json<Vec<NodeStatus>> {
+    Json(nodes(&admin.gateway.member))
+}
+
 /// This node and the others, as `/v1/status` and `/v1/nodes` have them.
-pub(super) fn nodes(member: &Member) -> Value {
+fn nodes(member: &Member) -> Vec<NodeStatus> {
     let node = &member.node;
     let metrics = node.metrics();
     let seen = node.gossip().peers().borrow().clone();
-    let known: Vec<Value> = node.replica().look(|state| {
+    node.replica().look(|state| {
         let all = state.nodes().all().map(|(id, known)| {
             let peer = seen.get(&id);
-            json!({
-                "id": id,
-                "name": known.member.name,
-                "address": known.member.address,
-                "region": known.member.region,
-                "zone": known.member.zone,
-                "role": if votes(member, id) { "voter" } else { "learner" },
-                "leader": metrics.current_leader == Some(id),
-                "stays_learner": peer.map(|peer| peer.about.stays_learner),
-                "seen": peer.is_some(),
-                "duty": peer.map(|peer| peer.news.duty.name()),
-                "admin": peer.map(|peer| &peer.about.admin),
-                "version": peer.map(|peer| &peer.about.version),
-                "applied": peer.map(|peer| peer.applied),
-            })
+            NodeStatus {
+                id,
+                name: known.member.name.clone(),
+                address: known.member.address.clone(),
+                region: known.member.region.clone(),
+                zone: known.member.zone.clone(),
+                role: if votes(member, id) { "voter" } else { "learner" },
+                leader: metrics.current_leader == Some(id),
+                stays_learner: peer.map(|peer| peer.about.stays_learner),
+                seen: peer.is_some(),
+                duty: peer.map(|peer| peer.news.duty.name()),
+                admin: peer.map(|peer| peer.about.admin.clone()),
+                version: peer.map(|peer| peer.about.version.clone()),
+                applied: peer.map(|peer| peer.applied),
+            }
         });
         all.collect()
-    });
-    json!(known)
+    })
 }
 
 /// Consensus, leases, journal, as `/v1/status` has them.
-pub(super) fn summary(member: &Member) -> Value {
+pub(super) fn summary(member: &Member) -> ClusterStatus {
     let (node, stats) = (&member.node, member.wallet.stats());
     let (metrics, batcher) = (node.metrics(), node.batcher().stats());
     let applied = metrics.last_applied.as_ref().map_or(0, |at| at.index);
     let last = metrics.last_log_index.unwrap_or(0);
-    json!({
-        "id": node.name().cluster.to_string(),
-        "node": node.id(),
-        "name": node.member().name,
-        "address": node.member().address,
-        "leader": metrics.current_leader,
-        "failure": member.failure().or_else(|| member.cut_off()),
-        "term": metrics.current_term,
-        "last_entry": last,
-        "applied": applied,
-        "lag": last.saturating_sub(applied),
-        "nodes": nodes(member),
-        "wallet": {
-            "from": if member.wallet.is_regional() { "region" } else { "cluster" },
-            "leases": stats.wallet.leases,
-            "buckets": stats.wallet.allotments,
-            "held": stats.wallet.held,
-            "waiting": stats.wallet.waiting,
-            "waited": stats.waits,
-            "refused": stats.refused,
-            "batches": stats.batches,
-            "items": stats.items,
-            "round_trip_ms": stats.wallet.round_trip_ms,
+    ClusterStatus {
+        id: node.name().cluster.to_string(),
+        node: node.id(),
+        name: node.member().name.clone(),
+        address: node.member().address.clone(),
+        leader: metrics.current_leader,
+        failure: member.failure().or_else(|| member.cut_off()),
+        term: metrics.current_term,
+        last_entry: last,
+        applied,
+        lag: last.saturating_sub(applied),
+        nodes: nodes(member),
+        wallet: WalletStatus {
+            from: if member.wallet.is_regional() { "region" } else { "cluster" },
+            leases: stats.wallet.leases,
+            buckets: stats.wallet.allotments,
+            held: stats.wallet.held,
+            waiting: stats.wallet.waiting,
+            waited: stats.waits,
+            refused: stats.refused,
+            batches: stats.batches,
+            items: stats.items,
+            round_trip_ms: stats.wallet.round_trip_ms,
         },
-        "journal": {"bytes": stats.journal_bytes, "flushes": stats.journal_flushes, "failure": member.wallet.failure()},
-        "desk": {"entries": batcher.entries, "batches": batcher.batches},
-    })
+        journal: JournalStatus {
+            bytes: stats.journal_bytes,
+            flushes: stats.journal_flushes,
+            failure: member.wallet.failure(),
+        },
+        desk: BatcherStatus { entries: batcher.entries, batches: batcher.batches },
+    }
 }
 
 /// A node never comes back.
-pub(super) async fn forget(member: &Member, id: &str) -> Answer {
-    let Ok(node) = id.parse::<u64>() else {
-        return problem(StatusCode::BAD_REQUEST, &format!("expected a node's id, `{id}` came"));
-    };
+pub(super) async fn forget(Call { admin, path, .. }: Call) -> JsonResult<Forgotten> {
+    let (member, node) = (&admin.gateway.member, node_id(&path[0])?);
     if serves(member, node) {
         let why = format!(
             "node {node} is there and serves: stop it first, or let it leave by itself (tollgate node leave)"
         );
-        return problem(StatusCode::CONFLICT, &why);
+        return Err(ApiError::conflict(why));
     }
     let proposal = Proposal::Forget(Farewell { node, at: clock::stamp() });
     let forward = member.node.forward().clone();
     let written = on(member, async move { forward.write_again(proposal, CATCH_UP).await }).await;
-    let applied = match written {
-        Ok(written) => written.applied,
-        Err(why) => return problem(StatusCode::SERVICE_UNAVAILABLE, &why),
-    };
-    if let Applied::Refused(why) = applied {
-        return problem(StatusCode::NOT_FOUND, &why.to_string());
+    if let Applied::Refused(why) = written.map_err(ApiError::unavailable)?.applied {
+        return Err(ApiError::not_found(why.to_string()));
     }
     member.node.peers().forget(node);
-    value(StatusCode::OK, &json!({"forgotten": node}))
+    Ok(Json(Forgotten { forgotten: node }))
 }
 
 /// A node votes from now on, instead of another one if need be.
-pub(super) async fn promote(member: &Member, id: &str) -> Answer {
-    let Ok(node) = id.parse::<u64>() else {
-        return problem(StatusCode::BAD_REQUEST, &format!("expected a node's id, `{id}` came"));
-    };
-    if let Err(why) = caught_up(member).await {
-        return problem(StatusCode::SERVICE_UNAVAILABLE, &why);
-    }
+pub(super) async fn promote(Call { admin, path, .. }: Call) -> Result<Promotion, ApiError> {
+    let (member, node) = (&admin.gateway.member, node_id(&path[0])?);
+    caught_up(member).await.map_err(ApiError::unavailable)?;
     let known = member.node.replica().look(|state| {
         state.nodes().expect_known(node).map_err(|refused| refused.to_string())?;
         let cluster = state.cluster().ok_or("there is no cluster yet")?;
@@ -128,58 +222,54 @@ pub(super) async fn promote(member: &Member, id: &str) -> Answer {
         let preferred: Vec<u64> = std::iter::once(node).chain(others.copied()).take(MOST_PREFERRED).collect();
         Ok::<_, String>(Change { expects: cluster.revision, setting: Setting::Preferred(preferred) })
     });
-    let change = match known {
-        Ok(change) => Proposal::Change(Box::new(change)),
-        Err(why) => return problem(StatusCode::NOT_FOUND, &why),
-    };
+    let change = Proposal::Change(Box::new(known.map_err(ApiError::not_found)?));
     if !serves(member, node) {
         let why = format!("node {node} is not there, or is leaving: it can't vote until it serves");
-        return problem(StatusCode::CONFLICT, &why);
+        return Err(ApiError::conflict(why));
     }
     if stays_learner(member, node) {
         let why = format!("node {node} was started with --learner: it never votes");
-        return problem(StatusCode::CONFLICT, &why);
+        return Err(ApiError::conflict(why));
     }
     let forward = member.node.forward().clone();
-    match on(member, async move { forward.write(change, CATCH_UP).await })
-        .await
-        .map(|written| written.applied)
-    {
-        Ok(Applied::Refused(why)) => problem(StatusCode::CONFLICT, &why.to_string()),
-        Ok(_) => promoted(member, node).await,
-        Err(why) => problem(StatusCode::SERVICE_UNAVAILABLE, &why),
+    let written = on(member, async move { forward.write(change, CATCH_UP).await }).await;
+    if let Applied::Refused(why) = written.map_err(ApiError::unavailable)?.applied {
+        return Err(ApiError::conflict(why.to_string()));
     }
+    Ok(promoted(member, node).await)
+}
+
+fn node_id(text: &str) -> Result<u64, ApiError> {
+    text.parse().map_err(|_| ApiError::bad_request(format!("expected a node's id, `{text}` came")))
 }
 
 /// The leader sees to it step by step; where it can't now, it will as soon as it can.
-async fn promoted(member: &Member, node: u64) -> Answer {
+async fn promoted(member: &Member, node: u64) -> Promotion {
     let deadline = Instant::now() + PROMOTION;
     while !votes(member, node) && Instant::now() < deadline {
         sleep(LOOK).await;
     }
     if votes(member, node) {
-        return value(StatusCode::OK, &json!({"promoted": node}));
+        return Either::Left(Json(Promoted { promoted: node }));
     }
     let why = "it does not vote yet: it will once it has the whole log and an odd number of nodes can vote";
-    value(StatusCode::ACCEPTED, &json!({"preferred": node, "waits": why}))
+    Either::Right(Json(PromotionPending { preferred: node, waits: why }))
 }
 
 /// This node leaves for good.
-pub(super) fn leave(member: &Member) -> Answer {
-    match member.ask_to_leave() {
-        Ok(()) => value(StatusCode::ACCEPTED, &json!({"leaving": member.node.id()})),
-        Err(why) => problem(StatusCode::CONFLICT, &why),
-    }
+pub(super) async fn leave(Call { admin, .. }: Call) -> Result<Accepted<Leaving>, ApiError> {
+    admin.gateway.history.archiver.may_leave().map_err(ApiError::conflict)?;
+    admin.gateway.member.ask_to_leave().map_err(ApiError::conflict)?;
+    Ok(Json(Leaving { leaving: admin.gateway.member.node.id() }))
 }
 
 /// Writes all that this node has applied to a file, from which it starts the next time.
-pub(super) async fn snapshot(member: &Member) -> Answer {
+pub(super) async fn snapshot(Call { admin, .. }: Call) -> JsonResult<SnapshotWritten> {
+    let member = &admin.gateway.member;
     let written = || member.node.metrics().snapshot.as_ref().map_or(0, |at| at.index);
     let applied = member.node.metrics().last_applied.as_ref().map_or(0, |at| at.index);
     let raft = member.node.raft().clone();
-    if let Err(why) = on(member, async move { raft.trigger().snapshot().await }).await {
-        return problem(StatusCode::SERVICE_UNAVAILABLE, &why);
-    }
+    on(member, async move { raft.trigger().snapshot().await }).await.map_err(ApiError::unavailable)?;
     let deadline = Instant::now() + SNAPSHOT;
     while written() < applied && Instant::now() < deadline {
         sleep(LOOK).await;
@@ -187,9 +277,9 @@ pub(super) async fn snapshot(member: &Member) -> Answer {
     if written() < applied {
         let why =
             format!("entry {applied} was not in a snapshot after {} s: see the log", SNAPSHOT.as_secs());
-        return problem(StatusCode::SERVICE_UNAVAILABLE, &why);
+        return Err(ApiError::unavailable(why));
     }
-    value(StatusCode::OK, &json!({"node": member.node.id(), "entry": written()}))
+    Ok(Json(SnapshotWritten { node: member.node.id(), entry: written() }))
 }
 
 /// Whether it votes, before and after a change that is under way: until that is over, those who voted before it decide.

@@ -5,8 +5,25 @@ use jiff::Zoned;
 use tollgate_ledger::query::time;
 use tollgate_runtime::clock;
 
+use super::route::{Parameter, Values};
+
+pub(super) const SINCE: Parameter = Parameter::new(
+    "since",
+    Values::Text,
+    "Start of the time range: a date, a timestamp or an age such as `2h`.",
+);
+pub(super) const UNTIL: Parameter =
+    Parameter::new("until", Values::Text, "End of the time range, exclusive.");
+pub(super) const TIME_ZONE: Parameter =
+    Parameter::new("time_zone", Values::Text, "An IANA time zone. The default is UTC.");
+
 /// No pattern is longer.
 const MOST_PATTERN_BYTES: usize = 300;
+
+/// A parameter that filters by the field of the same name.
+pub(super) const fn filter(name: &'static str) -> Parameter {
+    Parameter::new(name, Values::Text, "Filter by this field. `*` matches any text.")
+}
 
 /// Now, in the `time_zone` that a query names, or in UTC.
 pub(super) fn now(pairs: &[(String, String)]) -> Result<Zoned, String> {
@@ -15,7 +32,7 @@ pub(super) fn now(pairs: &[(String, String)]) -> Result<Zoned, String> {
 }
 
 /// A time as milliseconds since 1970.
-pub(super) fn moment_ms((name, value): (&str, &str), now: &Zoned) -> Result<u64, String> {
+pub(super) fn moment_ms(name: &str, value: &str, now: &Zoned) -> Result<u64, String> {
     time::moment(value, now)
         .map(|at| at.as_millisecond().unsigned_abs())
         .map_err(|why| format!("{name}: {why}"))

@@ -2,25 +2,26 @@
 
 use std::cmp::Reverse;
 
-use http::StatusCode;
+use schemars::JsonSchema;
 use serde::Serialize;
-use serde_json::json;
 use tollgate_ledger::incidents::{Incident, Incidents, MOST_FOUND, Search};
 
-use super::answers::{Denied, value};
 use super::incidents::{NodeIncident, UnansweredNode, search_cluster};
-use super::question::{pairs, pattern};
-use super::{Admin, Answer};
+use super::question::{filter, pairs, pattern};
+use super::reply::{ApiError, Json, JsonResult};
+use super::route::{Call, Parameter};
+
+pub(super) const PARAMETERS: [Parameter; 1] = [filter("consumer")];
 
 /// The most recent refusals of all nodes.
-#[derive(Serialize)]
+#[derive(Serialize, JsonSchema)]
 pub(super) struct RefusalList {
     /// Newest first.
     refusals: Vec<NodeRefusal>,
     unanswered: Vec<UnansweredNode>,
 }
 
-#[derive(Serialize)]
+#[derive(Serialize, JsonSchema)]
 struct NodeRefusal {
     #[serde(flatten)]
     refusal: Refusal,
@@ -28,7 +29,7 @@ struct NodeRefusal {
     node_name: String,
 }
 
-#[derive(Serialize)]
+#[derive(Serialize, JsonSchema)]
 struct Refusal {
     time_ms: u64,
     request_id: String,
@@ -46,8 +47,8 @@ struct Refusal {
 }
 
 /// Answers `/v1/refusals`.
-pub(super) fn answer(admin: &Admin, query: Option<&str>) -> Result<Answer, Denied> {
-    let [refused, truncated] = searches(consumer(query).map_err(Denied::bad)?.as_deref());
+pub(super) async fn list(Call { admin, uri, .. }: Call) -> JsonResult<RefusalList> {
+    let [refused, truncated] = searches(consumer(uri.query()).map_err(ApiError::bad_request)?.as_deref());
     let history = &admin.gateway.history;
     // In parallel, so that an unreachable node costs one timeout.
     let (refused, truncated) = std::thread::scope(|scope| {
@@ -64,10 +65,7 @@ pub(super) fn answer(admin: &Admin, query: Option<&str>) -> Result<Answer, Denie
         all.incidents.into_iter().take(MOST_FOUND).map(|NodeIncident { incident, node, node_name }| {
             NodeRefusal { refusal: incident.into(), node, node_name }
         });
-    Ok(value(
-        StatusCode::OK,
-        &json!(RefusalList { refusals: refusals.collect(), unanswered: all.unanswered }),
-    ))
+    Ok(Json(RefusalList { refusals: refusals.collect(), unanswered: all.unanswered }))
 }
 
 /// This node's refusals as a JSON array, for a peer of version 0.1.0, which has a separate query for them.

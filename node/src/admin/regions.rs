@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use http::StatusCode;
-use serde_json::{Value, json};
+use schemars::JsonSchema;
+use serde::Serialize;
 use tollgate_cluster::run::Node;
 use tollgate_cluster::state::Proposal;
 use tollgate_cluster::wallet::clock;
@@ -15,15 +16,71 @@ use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::unit::{Amount, Unit};
 use tollgate_ratelimit::wallet::Settings;
 
-use super::Answer;
-use super::answers::{problem, value};
 use super::nodes::{CATCH_UP, on};
-use crate::member::Member;
+use super::reply::{ApiError, Json, JsonResult};
+use super::route::{Call, Parameter, Values};
 
 pub(super) const RECOVER: &str = "/v1/cluster/recover";
+pub(super) const RECOVER_PARAMETERS: [Parameter; 1] =
+    [Parameter::new("confirm", Values::Boolean, "Perform the recovery. Otherwise it is only previewed.")];
+pub(super) const RELEASE_PARAMETERS: [Parameter; 1] =
+    [Parameter { is_required: true, ..Parameter::new("region", Values::Text, "The region's name.") }];
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct RegionStatus {
+    name: String,
+    nodes: usize,
+    seen: usize,
+    voters: usize,
+    leads: bool,
+    round_trip_ms: Option<f64>,
+    holds: Vec<BudgetAmount>,
+    /// The state of the region's quota group: `forming`, `open`, `silent`, `closing` or `lost`.
+    quota: Option<&'static str>,
+    quota_voters: Option<Vec<u64>>,
+    advances: Vec<BudgetAmount>,
+    withheld: Vec<BudgetAmount>,
+    /// How long the region can serve during a partition. Null if it has a majority of the voters.
+    alone_s: Option<u64>,
+    /// Whether the cluster keeps a majority without this region.
+    may_be_lost: bool,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct BudgetAmount {
+    budget: String,
+    amount: u64,
+    text: String,
+}
+
+/// The effects of continuing without the lost nodes.
+#[derive(Serialize, JsonSchema)]
+pub(super) struct Recovery {
+    /// False for a preview.
+    recovered: bool,
+    lost_nodes: Vec<LostNode>,
+    counted_as_spent: Vec<BudgetAmount>,
+    withheld: Vec<BudgetAmount>,
+    last_entry: Option<u64>,
+    last_entry_age_s: u64,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct LostNode {
+    id: u64,
+    name: String,
+    address: String,
+    region: String,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct Released {
+    released: Vec<BudgetAmount>,
+}
 
 /// Answers `/v1/regions`.
-pub(super) fn list(node: &Node) -> Answer {
+pub(super) async fn list(Call { admin, .. }: Call) -> Json<Vec<RegionStatus>> {
+    let node = &admin.gateway.member.node;
     let (metrics, seen) = (node.metrics(), node.gossip().peers().borrow().clone());
     let voters: BTreeSet<u64> = metrics.membership_config.voter_ids().collect();
     let groups = groups(node);
@@ -36,61 +93,72 @@ pub(super) fn list(node: &Node) -> Answer {
         let voting = nodes.intersection(&voters).count();
         let nearest = nodes.iter().filter_map(|id| node.peers().distances().to(*id)).min();
         let group = groups.iter().rfind(|group| group.region == *name);
-        let mandate_ms = group.filter(|group| group.phase == Phase::Open).map(|group| group.until.since(clock::stamp()));
-        json!({
-            "name": name,
-            "nodes": nodes.len(),
-            "seen": nodes.iter().filter(|id| seen.contains_key(id)).count(),
-            "voters": voting,
-            "leads": metrics.current_leader.is_some_and(|leader| nodes.contains(&leader)),
-            "round_trip_ms": nearest.map(|time| (time.as_secs_f64() * 1e4).round() / 10.0),
-            "holds": held(node, nodes, groups.iter().filter(|group| group.region == *name)),
-            "quota": group.map(Summary::state),
-            "quota_voters": group.map(|group| &group.voters),
-            "advances": advances(node, group.into_iter().filter(|group| group.phase != Phase::Lost)),
-            "withheld": advances(node, groups.iter().filter(|group| group.region == *name && group.phase == Phase::Lost)),
+        let mandate_ms =
+            group.filter(|group| group.phase == Phase::Open).map(|group| group.until.since(clock::stamp()));
+        RegionStatus {
+            name: (*name).to_owned(),
+            nodes: nodes.len(),
+            seen: nodes.iter().filter(|id| seen.contains_key(id)).count(),
+            voters: voting,
+            leads: metrics.current_leader.is_some_and(|leader| nodes.contains(&leader)),
+            round_trip_ms: nearest.map(|time| (time.as_secs_f64() * 1e4).round() / 10.0),
+            holds: held(node, nodes, groups.iter().filter(|group| group.region == *name)),
+            quota: group.map(Summary::state),
+            quota_voters: group.map(|group| group.voters.clone()),
+            advances: advances(node, group.into_iter().filter(|group| group.phase != Phase::Lost)),
+            withheld: advances(
+                node,
+                groups.iter().filter(|group| group.region == *name && group.phase == Phase::Lost),
+            ),
             // Without a majority of its own, for as long as its mandate or its nodes' leases are valid.
-            "alone_s": (2 * voting <= voters.len()).then(|| mandate_ms.unwrap_or(Settings::default().validity_ms) / 1_000),
-            "may_be_lost": 2 * voting < voters.len(),
-        })
+            alone_s: (2 * voting <= voters.len())
+                .then(|| mandate_ms.unwrap_or(Settings::default().validity_ms) / 1_000),
+            may_be_lost: 2 * voting < voters.len(),
+        }
     });
-    value(StatusCode::OK, &json!(shown.collect::<Vec<_>>()))
+    Json(shown.collect())
+}
+
+/// Runs [`recover_node`] on the cluster's runtime.
+pub(super) async fn recover(Call { admin, uri, .. }: Call) -> JsonResult<Recovery> {
+    let runtime = admin.gateway.member.runtime().clone();
+    let task = runtime.spawn(async move { recover_node(&admin.gateway.member.node, uri.query()).await });
+    task.await.map_err(|error| ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))?
 }
 
 /// Tells what going on without the majority costs, and does it with `?confirm=true`.
-pub(super) async fn recover(node: &Node, query: Option<&str>) -> Answer {
-    let lost = match node.lost_members().await {
-        Ok(lost) => lost,
-        Err(why) => return problem(StatusCode::CONFLICT, &why),
-    };
+pub(super) async fn recover_node(node: &Node, query: Option<&str>) -> JsonResult<Recovery> {
+    let lost = node.lost_members().await.map_err(ApiError::conflict)?;
     let is_confirmed = query == Some("confirm=true");
-    let nodes = lost
-        .iter()
-        .map(|(id, one)| json!({"id": id, "name": one.name, "address": one.address, "region": one.region}));
+    let nodes = lost.iter().map(|(id, one)| LostNode {
+        id: *id,
+        name: one.name.clone(),
+        address: one.address.clone(),
+        region: one.region.clone(),
+    });
     let mut groups = groups(node);
     groups.retain(|group| {
         2 * group.voters.iter().filter(|voter| lost.contains_key(voter)).count() >= group.voters.len()
     });
-    let told = json!({
-           "recovered": is_confirmed,
-           "lost_nodes": nodes.collect::<Vec<_>>(),
-           "counted_as_spent": held(node, &lost.keys().copied().collect(), groups.iter()),
-    "withheld": advances(node, groups.iter()),
-           "last_entry": node.metrics().last_log_index,
-           "last_entry_age_s": clock::stamp().since(node.replica().look(|state| state.quota().now())) / 1_000,
-       });
-    if is_confirmed && let Err(why) = node.go_on_without(&lost).await {
-        return problem(StatusCode::SERVICE_UNAVAILABLE, &why);
+    let told = Recovery {
+        recovered: is_confirmed,
+        lost_nodes: nodes.collect(),
+        counted_as_spent: held(node, &lost.keys().copied().collect(), groups.iter()),
+        withheld: advances(node, groups.iter()),
+        last_entry: node.metrics().last_log_index,
+        last_entry_age_s: clock::stamp().since(node.replica().look(|state| state.quota().now())) / 1_000,
+    };
+    if is_confirmed {
+        node.go_on_without(&lost).await.map_err(ApiError::unavailable)?;
     }
-    value(StatusCode::OK, &told)
+    Ok(Json(told))
 }
 
 /// Frees the advances of a region's lost groups.
-pub(super) async fn release(member: &Member, query: Option<&str>) -> Answer {
-    let mut asked = super::question::pairs(query).into_iter();
-    let Some((_, region)) = asked.find(|(name, _)| name == "region") else {
-        return problem(StatusCode::BAD_REQUEST, "expected ?region=NAME");
-    };
+pub(super) async fn release(Call { admin, uri, .. }: Call) -> JsonResult<Released> {
+    let member = &admin.gateway.member;
+    let region = super::question::pairs(uri.query()).into_iter().find(|(name, _)| name == "region");
+    let (_, region) = region.ok_or_else(|| ApiError::bad_request("expected ?region=NAME"))?;
     let mut lost = groups(&member.node);
     lost.retain(|group| group.region == region && group.phase == Phase::Lost);
     if lost.is_empty() {
@@ -98,18 +166,15 @@ pub(super) async fn release(member: &Member, query: Option<&str>) -> Answer {
             "nothing is withheld for a region `{region}`: its quota counts as lost once it has been silent for half a minute, and \
              most nodes that kept it are forgotten (tollgate node forget)"
         );
-        return problem(StatusCode::CONFLICT, &why);
+        return Err(ApiError::conflict(why));
     }
     let (freed, forward) = (advances(&member.node, lost.iter()), member.node.forward().clone());
     let commands = lost.iter().map(|group| RegionCommand::Release { group: group.id }.into()).collect();
-    match on(member, async move {
-        forward.write_again(Proposal::Quota { at: clock::stamp(), commands }, CATCH_UP).await
-    })
-    .await
-    {
-        Ok(_) => value(StatusCode::OK, &json!({"released": freed})),
-        Err(why) => problem(StatusCode::SERVICE_UNAVAILABLE, &why),
-    }
+    let proposal = Proposal::Quota { at: clock::stamp(), commands };
+    on(member, async move { forward.write_again(proposal, CATCH_UP).await })
+        .await
+        .map_err(ApiError::unavailable)?;
+    Ok(Json(Released { released: freed }))
 }
 
 /// What is shown of a group.
@@ -151,14 +216,18 @@ fn groups(node: &Node) -> Vec<Summary> {
     })
 }
 
-fn advances<'a>(node: &Node, groups: impl Iterator<Item = &'a Summary>) -> Vec<Value> {
+fn advances<'a>(node: &Node, groups: impl Iterator<Item = &'a Summary>) -> Vec<BudgetAmount> {
     let mut sums = BTreeMap::new();
     add(&mut sums, groups.flat_map(|group| group.advances.iter().copied()));
     named(node, sums)
 }
 
 /// What these nodes and groups hold of each budget. One session at a time, so that entries are applied in between.
-fn held<'a>(node: &Node, nodes: &BTreeSet<u64>, groups: impl Iterator<Item = &'a Summary>) -> Vec<Value> {
+fn held<'a>(
+    node: &Node,
+    nodes: &BTreeSet<u64>,
+    groups: impl Iterator<Item = &'a Summary>,
+) -> Vec<BudgetAmount> {
     let replica = node.replica();
     let sessions: Vec<_> = replica.look(|state| state.quota().sessions().collect());
     let of_nodes =
@@ -177,12 +246,12 @@ fn add(sums: &mut BTreeMap<BudgetId, Amount>, more: impl Iterator<Item = (Budget
     }
 }
 
-fn named(node: &Node, sums: BTreeMap<BudgetId, Amount>) -> Vec<Value> {
+fn named(node: &Node, sums: BTreeMap<BudgetId, Amount>) -> Vec<BudgetAmount> {
     node.replica().look(|state| {
         let named = sums.into_iter().filter_map(|(id, amount)| {
             let budget = state.quota().numbered(id)?;
             let text = if budget.unit == Unit::Cost { format_usd(amount) } else { amount.to_string() };
-            Some(json!({"budget": budget.name, "amount": amount, "text": text}))
+            Some(BudgetAmount { budget: budget.name.clone(), amount, text })
         });
         named.collect()
     })

@@ -3,19 +3,20 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::{Method, Request, StatusCode, header};
-use http_body_util::{BodyExt as _, Limited};
-use hyper::body::Incoming as IncomingBody;
-use serde_json::{Value, json};
+use http::StatusCode;
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::{Map, Value};
 use tokio::time::{Instant, sleep};
 use tollgate_cluster::state::resources::ResourceKey;
 use tollgate_crds::{Problem, Severity, Written};
 use tollgate_runtime::clock;
 
-use super::answers::{Denied, described, problem, value};
+use super::Admin;
 use super::keys::KeyWish;
-use super::question::{decoded, pairs};
-use super::{Admin, Answer};
+use super::question::pairs;
+use super::reply::{ApiError, ConfigProblem, Content, JSON, Json, JsonResult, Location};
+use super::route::{Call, Parameter, RequestBody, Values};
 use crate::config::Active;
 use crate::config::edit::{Asked, Edits, Reach, apply, delete};
 use crate::config::entry::{Held, key_of, name_of};
@@ -35,39 +36,73 @@ const MOST_CONFLICTS: usize = 5;
 /// Between two looks whether a change is in force here.
 const LOOK: Duration = Duration::from_millis(5);
 
-/// Answers what concerns resources.
-pub(super) async fn answer(admin: &Admin, request: Request<IncomingBody>, by: &str) -> Answer {
-    let rest = request.uri().path().strip_prefix(PATH).unwrap_or_default().trim_matches('/').to_owned();
-    let named: Vec<String> = rest.split('/').filter(|part| !part.is_empty()).map(decoded).collect();
-    let method = request.method().clone();
-    if method == Method::GET || method == Method::HEAD {
-        return if named.is_empty() { list(admin, request.uri().query()) } else { one(admin, &named) };
-    }
-    let (dry_run, reach) = match options(request.uri().query()) {
-        Ok(options) => options,
-        Err(why) => return problem(StatusCode::BAD_REQUEST, &why),
-    };
-    let wish = if method == Method::DELETE && !named.is_empty() {
-        match find(&admin.gateway.config.latest(), &named) {
-            Ok((key, _)) => Ok(Wish::Delete(vec![key])),
-            Err(denied) => return denied.into(),
-        }
-    } else if !named.is_empty() {
-        return problem(StatusCode::METHOD_NOT_ALLOWED, "expected GET or DELETE");
-    } else if method == Method::PUT || method == Method::POST {
-        read(request).await.map(Wish::Apply)
-    } else if method == Method::DELETE {
-        read(request)
-            .await
-            .and_then(|body| body.load())
-            .map(|asked| Wish::Delete(asked.loaded.iter().map(key_of).collect()))
-    } else {
-        return problem(StatusCode::METHOD_NOT_ALLOWED, "expected GET, PUT, POST or DELETE");
-    };
-    match wish {
-        Ok(wish) => change(admin, &wish, (dry_run, reach), by).await,
-        Err(denied) => denied.into(),
-    }
+pub(super) const LIST_PARAMETERS: [Parameter; 1] =
+    [Parameter::new("kind", Values::Text, "Only resources of this kind.")];
+pub(super) const CHANGE_PARAMETERS: [Parameter; 3] = [
+    Parameter::new("dry-run", Values::Boolean, "Validate the change without storing it."),
+    Parameter::new("take-over", Values::Boolean, "Also change resources that come from configuration files."),
+    Parameter::new("file", Values::Text, "The file name that problems refer to."),
+];
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct ResourceList {
+    revision: u64,
+    resources: Vec<ResourceStatus>,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct ResourceStatus {
+    group: String,
+    kind: String,
+    namespace: String,
+    name: String,
+    source: String,
+    at: Location,
+    revision: u64,
+    /// `good`, `rejected`, or `rejected: the last good version serves`.
+    status: &'static str,
+    problems: Vec<ConfigProblem>,
+    /// The resource as it was written, without secrets.
+    object: Value,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct ChangeResult {
+    revision: u64,
+    dry_run: bool,
+    resources: Vec<ResourceChange>,
+    warnings: Vec<String>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct ResourceChange {
+    resource: String,
+    action: &'static str,
+}
+
+/// The accepted request bodies.
+pub(super) fn manifests() -> [Content; 4] {
+    let [yaml, x_yaml, json] =
+        ["application/yaml", "application/x-yaml", JSON].map(Content::of::<Map<String, Value>>);
+    [yaml, x_yaml, json, Content::of::<Vec<Map<String, Value>>>(WRITTEN)]
+}
+
+pub(super) async fn put(Call { admin, operator, uri, body, .. }: Call) -> JsonResult<ChangeResult> {
+    let options = options(uri.query())?;
+    let wish = Wish::Apply(read(body, uri.query()).await?);
+    change(&admin, &wish, options, &operator).await
+}
+
+pub(super) async fn delete_listed(Call { admin, operator, uri, body, .. }: Call) -> JsonResult<ChangeResult> {
+    let options = options(uri.query())?;
+    let keys = read(body, uri.query()).await?.load()?.loaded.iter().map(key_of).collect();
+    change(&admin, &Wish::Delete(keys), options, &operator).await
+}
+
+pub(super) async fn delete_one(Call { admin, operator, uri, path, .. }: Call) -> JsonResult<ChangeResult> {
+    let options = options(uri.query())?;
+    let (key, _) = find(&admin.gateway.config.latest(), &path)?;
+    change(&admin, &Wish::Delete(vec![key]), options, &operator).await
 }
 
 /// What somebody wants.
@@ -83,48 +118,45 @@ pub(super) enum Body {
     Written(Vec<Written>),
 }
 
-/// Whether a change is only tried.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Run {
-    Dry,
-    Real,
+/// How a change is applied.
+#[derive(Clone, Copy)]
+pub(super) struct ChangeOptions {
+    is_dry_run: bool,
+    reach: Reach,
 }
 
-fn options(query: Option<&str>) -> Result<(Run, Reach), String> {
-    let (mut run, mut reach) = (Run::Real, Reach::Own);
+impl ChangeOptions {
+    pub(super) const DEFAULT: Self = Self { is_dry_run: false, reach: Reach::Own };
+}
+
+fn options(query: Option<&str>) -> Result<ChangeOptions, ApiError> {
+    let mut options = ChangeOptions::DEFAULT;
     for (name, value) in pairs(query) {
         match (name.as_str(), value.as_str()) {
-            ("dry-run", "true" | "") => run = Run::Dry,
-            ("take-over", "true" | "") => reach = Reach::Files,
+            ("dry-run", "true" | "") => options.is_dry_run = true,
+            ("take-over", "true" | "") => options.reach = Reach::Files,
             ("dry-run" | "take-over", "false") | ("file", _) => {}
             _ => {
                 let what = "expected dry-run=true, take-over=true or file=NAME";
-                return Err(format!("{what}, `{name}={value}` came"));
+                return Err(ApiError::bad_request(format!("{what}, `{name}={value}` came")));
             }
         }
     }
-    Ok((run, reach))
+    Ok(options)
 }
 
-async fn read(request: Request<IncomingBody>) -> Result<Body, Denied> {
-    let kind = request.headers().get(header::CONTENT_TYPE).and_then(|kind| kind.to_str().ok());
-    let kind = kind.unwrap_or_default().split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
+async fn read(body: RequestBody, query: Option<&str>) -> Result<Body, ApiError> {
+    let kind = body.media_type.clone();
     // A page in a browser on this machine can send anything without asking, but none of these types.
-    if ![WRITTEN, "application/yaml", "application/x-yaml", "application/json"].contains(&kind.as_str()) {
+    if !manifests().iter().any(|content| content.media_type == kind) {
         let why = format!("expected the content type application/yaml or application/json, `{kind}` came");
-        return Err(Denied { status: StatusCode::UNSUPPORTED_MEDIA_TYPE, why });
+        return Err(ApiError::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, why));
     }
-    let file = pairs(request.uri().query()).into_iter().find(|(name, _)| name == "file");
+    let file = pairs(query).into_iter().find(|(name, _)| name == "file");
     let name = file.map_or_else(|| "api".to_owned(), |(_, file)| file);
-    let body = Limited::new(request.into_body(), MOST_BYTES).collect().await.map_err(|error| {
-        let why = format!("expected at most {MOST_BYTES} bytes: {error}");
-        Denied { status: StatusCode::PAYLOAD_TOO_LARGE, why }
-    })?;
-    let bytes = body.to_bytes();
-    let malformed = |why: &dyn std::fmt::Display| Denied {
-        status: StatusCode::BAD_REQUEST,
-        why: format!("the body: {why}"),
-    };
+    let bytes =
+        body.bytes(MOST_BYTES).await.map_err(|why| ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, why))?;
+    let malformed = |why: &dyn std::fmt::Display| ApiError::bad_request(format!("the body: {why}"));
     if kind == WRITTEN {
         return serde_json::from_slice(&bytes).map(Body::Written).map_err(|error| malformed(&error));
     }
@@ -133,7 +165,7 @@ async fn read(request: Request<IncomingBody>) -> Result<Body, Denied> {
 }
 
 impl Body {
-    fn load(&self) -> Result<Asked, Denied> {
+    fn load(&self) -> Result<Asked, ApiError> {
         let (mut loaded, mut problems) = (Vec::new(), Vec::new());
         match self {
             Self::Text { name, text } => (loaded, problems) = tollgate_crds::parse_as_is(name, text),
@@ -146,59 +178,53 @@ impl Body {
         }
         if loaded.is_empty() && problems.is_empty() {
             let why = "expected at least one resource, none came".to_owned();
-            return Err(Denied { status: StatusCode::BAD_REQUEST, why });
+            return Err(ApiError::bad_request(why));
         }
         Ok(Asked { loaded, problems, at_s: clock::unix_ms() / 1_000, reach: Reach::Own })
     }
 }
 
 /// Looks, decides, writes; and again where somebody else was faster.
-pub(super) async fn change(admin: &Admin, wish: &Wish, (run, reach): (Run, Reach), by: &str) -> Answer {
-    let store = &admin.store;
+pub(super) async fn change(
+    admin: &Admin,
+    wish: &Wish,
+    options: ChangeOptions,
+    by: &str,
+) -> JsonResult<ChangeResult> {
+    let (store, ChangeOptions { is_dry_run, reach }) = (&admin.store, options);
     let mut conflict = String::new();
     for _ in 0..MOST_CONFLICTS {
         if let Err(error) = store.catch_up(WITHIN).await {
-            return problem(StatusCode::SERVICE_UNAVAILABLE, &format!("nothing was changed: {error}"));
+            return Err(ApiError::unavailable(format!("nothing was changed: {error}")));
         }
         let standing = store.standing();
-        let asked = match wish {
-            Wish::Apply(body) => body.load().map(Some),
-            Wish::Keys(wish) => wish
-                .written(&standing.holdings)
-                .and_then(|written| Body::Written(vec![written]).load())
-                .map(Some),
-            Wish::Delete(_) => Ok(None),
+        let applied = |body: &Body| {
+            let known = Known { counted: &|kept| store.counted(kept), offered: &store.offered };
+            body.load().map(|asked| apply(&standing.holdings, Asked { reach, ..asked }, known))
         };
-        let edits = match (asked, wish) {
-            (Err(denied), _) => return denied.into(),
-            (Ok(Some(asked)), _) => {
-                let known = Known { counted: &|kept| store.counted(kept), offered: &store.offered };
-                apply(&standing.holdings, Asked { reach, ..asked }, known)
-            }
-            (Ok(None), Wish::Delete(keys)) => delete(&standing.holdings, keys, reach),
-            (Ok(None), Wish::Apply(_) | Wish::Keys(_)) => Ok(Edits::default()),
+        let edits = match wish {
+            Wish::Apply(body) => applied(body)?,
+            Wish::Keys(wish) => applied(&Body::Written(vec![wish.written(&standing.holdings)?]))?,
+            Wish::Delete(keys) => delete(&standing.holdings, keys, reach),
         };
-        let edits = match edits {
-            Ok(edits) => edits,
-            Err(problems) => return rejected(&problems),
-        };
-        if run == Run::Dry || edits.changes.is_empty() {
-            return done(standing.revision, &edits, run);
+        let edits = edits.map_err(|problems| rejected(&problems))?;
+        if is_dry_run || edits.changes.is_empty() {
+            return Ok(done(standing.revision, &edits, options));
         }
         match store.write(&edits.changes, by, WITHIN).await {
             Ok(revision) => {
                 in_force(admin, revision).await;
-                return done(revision, &edits, run);
+                return Ok(done(revision, &edits, options));
             }
             Err(Unwritten::Conflict(why)) => conflict = why,
-            Err(Unwritten::Refused(why)) => return problem(StatusCode::UNPROCESSABLE_ENTITY, &why),
+            Err(Unwritten::Refused(why)) => return Err(ApiError::unprocessable(why)),
             Err(Unwritten::Unreachable(why)) => {
                 let message = format!("it is not certain that anything was changed; do it again: {why}");
-                return problem(StatusCode::SERVICE_UNAVAILABLE, &message);
+                return Err(ApiError::unavailable(message));
             }
         }
     }
-    problem(StatusCode::CONFLICT, &format!("nothing was changed, others were faster: {conflict}"))
+    Err(ApiError::conflict(format!("nothing was changed, others were faster: {conflict}")))
 }
 
 /// Who is answered finds it served, on this node at once.
@@ -209,68 +235,48 @@ async fn in_force(admin: &Admin, revision: u64) {
     }
 }
 
-fn done(revision: u64, edits: &Edits, run: Run) -> Answer {
-    let resources: Vec<Value> =
-        edits.done.iter().map(|(name, done)| json!({"resource": name, "action": done.word()})).collect();
-    let warnings: Vec<Value> = edits.warnings.iter().map(|one| json!(one.to_string())).collect();
-    let body = json!({
-        "revision": revision,
-        "dry_run": run == Run::Dry,
-        "resources": resources,
-        "warnings": warnings,
-    });
-    value(StatusCode::OK, &body)
+fn done(revision: u64, edits: &Edits, options: ChangeOptions) -> Json<ChangeResult> {
+    let resources =
+        edits.done.iter().map(|(name, done)| ResourceChange { resource: name.clone(), action: done.word() });
+    let warnings = edits.warnings.iter().map(ToString::to_string).collect();
+    Json(ChangeResult { revision, dry_run: options.is_dry_run, resources: resources.collect(), warnings })
 }
 
-fn rejected(problems: &[Problem]) -> Answer {
-    let status = StatusCode::UNPROCESSABLE_ENTITY;
+fn rejected(problems: &[Problem]) -> ApiError {
     let lines: Vec<String> = problems.iter().map(|one| format!("\n{one}")).collect();
-    let message = format!("nothing was changed, since:{}", lines.concat());
-    let problems: Vec<Value> = problems.iter().map(described).collect();
-    value(status, &json!({"error": {"message": message, "status": status.as_u16(), "problems": problems}}))
+    ApiError::unprocessable(format!("nothing was changed, since:{}", lines.concat())).with_problems(problems)
 }
 
-fn list(admin: &Admin, query: Option<&str>) -> Answer {
+pub(super) async fn list(Call { admin, uri, .. }: Call) -> JsonResult<ResourceList> {
     let mut kind = None;
-    for (name, value) in pairs(query) {
+    for (name, value) in pairs(uri.query()) {
         match name.as_str() {
             "kind" => kind = Some(value),
-            _ => return problem(StatusCode::BAD_REQUEST, &format!("expected kind, `{name}` came")),
+            _ => return Err(ApiError::bad_request(format!("expected kind, `{name}` came"))),
         }
     }
     let active = admin.gateway.config.latest();
     let fits = |key: &ResourceKey| kind.as_ref().is_none_or(|kind| is_kind(kind, &key.kind));
     let all = active.standing.holdings.iter().filter(|(key, _)| fits(key));
-    let all: Vec<Value> = all.map(|(key, held)| shown(&active, key, held)).collect();
-    value(StatusCode::OK, &json!({"revision": active.standing.revision, "resources": all}))
+    let resources = all.map(|(key, held)| shown(&active, key, held)).collect();
+    Ok(Json(ResourceList { revision: active.standing.revision, resources }))
 }
 
-fn one(admin: &Admin, named: &[String]) -> Answer {
+pub(super) async fn one(Call { admin, path, .. }: Call) -> JsonResult<ResourceStatus> {
     let active = admin.gateway.config.latest();
-    match find(&active, named) {
-        Ok((key, held)) => value(StatusCode::OK, &shown(&active, &key, &held)),
-        Err(denied) => denied.into(),
-    }
+    let (key, held) = find(&active, &path)?;
+    Ok(Json(shown(&active, &key, &held)))
 }
 
 /// `kind/namespace/name`, or `kind/name` where it has no namespace.
-fn find(active: &Active, named: &[String]) -> Result<(ResourceKey, Arc<Held>), Denied> {
-    let (kind, namespace, name) = match named {
-        [kind, name] => (kind, "", name),
-        [kind, namespace, name] => (kind, namespace.as_str(), name),
-        _ => {
-            let why = "expected /v1/resources/KIND/NAMESPACE/NAME".to_owned();
-            return Err(Denied { status: StatusCode::NOT_FOUND, why });
-        }
-    };
+fn find(active: &Active, named: &[String]) -> Result<(ResourceKey, Arc<Held>), ApiError> {
+    let (kind, name) = (&named[0], &named[named.len() - 1]);
+    let namespace = if let [_, namespace, _] = named { namespace } else { "" };
     let is_it =
         |key: &ResourceKey| is_kind(kind, &key.kind) && key.namespace == namespace && key.name == *name;
     let found = active.standing.holdings.iter().find(|(key, _)| is_it(key));
     let found = found.map(|(key, held)| (key.clone(), Arc::clone(held)));
-    found.ok_or_else(|| Denied {
-        status: StatusCode::NOT_FOUND,
-        why: format!("there is no {kind} {namespace}/{name}"),
-    })
+    found.ok_or_else(|| ApiError::not_found(format!("there is no {kind} {namespace}/{name}")))
 }
 
 /// As people type it: `budgets` is `Budget`.
@@ -281,7 +287,7 @@ pub(crate) fn is_kind(asked: &str, kind: &str) -> bool {
 }
 
 /// Nothing secret is in it.
-fn shown(active: &Active, key: &ResourceKey, held: &Held) -> Value {
+fn shown(active: &Active, key: &ResourceKey, held: &Held) -> ResourceStatus {
     let name = name_of(key);
     let problems: Vec<&Problem> = active.problems.iter().filter(|one| one.resource == name).collect();
     let is_rejected = problems.iter().any(|one| one.severity == Severity::Rejected);
@@ -291,18 +297,19 @@ fn shown(active: &Active, key: &ResourceKey, held: &Held) -> Value {
         (true, false) => "rejected",
     };
     let written = &held.entry.written;
-    json!({
-        "group": key.group,
-        "kind": key.kind,
-        "namespace": key.namespace,
-        "name": key.name,
-        "source": held.entry.source.to_string(),
-        "at": {"file": written.file, "line": written.line},
-        "revision": held.revision,
-        "status": status,
-        "problems": problems.into_iter().map(described).collect::<Vec<_>>(),
-        "object": written.shown(),
-    })
+    let ResourceKey { group, kind, namespace, name } = key.clone();
+    ResourceStatus {
+        group,
+        kind,
+        namespace,
+        name,
+        source: held.entry.source.to_string(),
+        at: Location { file: written.file.clone(), line: written.line },
+        revision: held.revision,
+        status,
+        problems: problems.into_iter().map(ConfigProblem::from).collect(),
+        object: written.shown(),
+    }
 }
 
 #[cfg(test)]

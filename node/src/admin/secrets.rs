@@ -2,54 +2,65 @@
 
 use std::time::{Duration, SystemTime};
 
-use http::StatusCode;
-use serde_json::json;
+use schemars::JsonSchema;
+use serde::Serialize;
 use tokio::time::{Instant, sleep};
 use tollgate_cluster::identity::secret::Purpose;
 use tollgate_cluster::state::cluster::{Change, Setting};
 use tollgate_cluster::state::sealed::Sealed;
 use tollgate_cluster::state::{Applied, Proposal};
 
-use super::answers::{problem, value};
 use super::nodes::{CATCH_UP, LOOK, caught_up, on};
 use super::question;
-use super::{Admin, Answer};
+use super::reply::{ApiError, Json, JsonResult};
+use super::route::{Call, Parameter, Values};
 use crate::member::Member;
 
 /// Every node that is there knows of a step by then; the others hear of it from the log when they come back.
 const HEARD: Duration = Duration::from_secs(5);
 const HOUR: Duration = Duration::from_hours(1);
 
+pub(super) const JOIN_TOKEN_PARAMETERS: [Parameter; 1] = [Parameter::new(
+    "valid_hours",
+    Values::PositiveInteger,
+    "The token's lifetime. By default it does not expire.",
+)];
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct NewJoinToken {
+    join_token: String,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct GossipKeyRotated {
+    replaced: &'static str,
+    /// The nodes that have not applied the change yet.
+    away: Vec<u64>,
+}
+
 /// Another join token: the one before lets nobody in any more.
-pub(super) async fn join_token(admin: &Admin, query: Option<&str>) -> Answer {
+pub(super) async fn join_token(Call { admin, uri, .. }: Call) -> JsonResult<NewJoinToken> {
     let member = &admin.gateway.member;
-    let hours = match question::valid_hours(query) {
-        Ok(hours) => hours,
-        Err(why) => return problem(StatusCode::BAD_REQUEST, &why),
-    };
+    let hours = question::valid_hours(uri.query()).map_err(ApiError::bad_request)?;
     let expires = hours.and_then(|hours| SystemTime::now().checked_add(HOUR.checked_mul(hours)?));
     if hours.is_some() && expires.is_none() {
-        return problem(
-            StatusCode::BAD_REQUEST,
-            "valid_hours: expected a number of hours that a clock can hold",
-        );
+        return Err(ApiError::bad_request("valid_hours: expected a number of hours that a clock can hold"));
     }
     let token = member.node.home().new_token(expires);
-    if let Err(why) = change(member, Setting::JoinToken(Some(token.hash().0))).await {
-        return problem(StatusCode::SERVICE_UNAVAILABLE, &why);
-    }
+    change(member, Setting::JoinToken(Some(token.hash().0))).await.map_err(ApiError::unavailable)?;
     if let Err(why) = member.node.home().keep_token(&token) {
         tracing::warn!(%why, "the new join token is not in this node's folder");
     }
     if let Some(secret) = &admin.join_secret {
         member.runtime().spawn(secret.clone().replace(token.clone()));
     }
-    value(StatusCode::OK, &json!({"join_token": token.to_string()}))
+    Ok(Json(NewJoinToken { join_token: token.to_string() }))
 }
 
 /// Another key of gossip. First all nodes take both, then they send with the new one, then the one before is nothing any more:
 /// at each step, every node understands every other.
-pub(super) async fn gossip_key(member: &Member) -> Answer {
+pub(super) async fn gossip_key(Call { admin, .. }: Call) -> JsonResult<GossipKeyRotated> {
+    let member = &admin.gateway.member;
     let (before, new) = {
         let home = member.node.home();
         let (cluster, secret) = (home.name().cluster, home.secret().clone());
@@ -61,12 +72,10 @@ pub(super) async fn gossip_key(member: &Member) -> Answer {
     let steps = [vec![new.clone(), before.clone()], vec![before, new.clone()], vec![new]];
     let mut away = Vec::new();
     for keys in steps {
-        match change(member, Setting::GossipKeys(keys)).await {
-            Ok(entry) => away = heard(member, entry).await,
-            Err(why) => return problem(StatusCode::SERVICE_UNAVAILABLE, &why),
-        }
+        let entry = change(member, Setting::GossipKeys(keys)).await.map_err(ApiError::unavailable)?;
+        away = heard(member, entry).await;
     }
-    value(StatusCode::OK, &json!({"replaced": "gossip-key", "away": away}))
+    Ok(Json(GossipKeyRotated { replaced: "gossip-key", away }))
 }
 
 /// Waits until all nodes that are there have applied an entry. Those of the cluster that have not.

@@ -3,61 +3,110 @@
 mod asked;
 mod lines;
 
+use axum::response::Response;
 use http::StatusCode;
-use serde_json::json;
+use schemars::JsonSchema;
+use serde::Serialize;
 use tollgate_cluster::wallet::clock;
 use tollgate_crds::Snapshot;
 use tollgate_ledger::query::{Filter, Found, Query, Unanswered, time};
 use tollgate_ratelimit::ledger::rows::Column;
 
-use super::answers::{Denied, typed};
+pub(super) use self::asked::parameters;
+use super::Admin;
 use super::nodes::caught_up;
-use super::{Admin, Answer};
+use super::reply::{ApiError, Content, JSON, Reply, response};
+use super::route::Call;
 
 /// No answer is longer.
 const MOST_BYTES: usize = 250 << 20;
+const CSV: &str = "text/csv; charset=utf-8";
+
+#[derive(Serialize, JsonSchema)]
+struct LedgerReport {
+    freshness: Freshness,
+    /// The fields that the rows are grouped by.
+    fields: Vec<String>,
+    notes: Vec<String>,
+    /// A message for each filter that matches no known name.
+    unmatched: Vec<String>,
+    // Must be the last field: the rows are appended to the serialized report.
+    rows: Vec<lines::LedgerRow>,
+}
+
+#[derive(Serialize, JsonSchema)]
+#[serde(untagged)]
+enum Freshness {
+    /// The string `current`.
+    Current(&'static str),
+    Replica {
+        replica_at_ms: u64,
+        lag_ms: u64,
+    },
+}
+
+/// A serialized report.
+pub(super) struct LedgerReply {
+    media_type: &'static str,
+    text: String,
+}
+
+impl Reply for LedgerReply {
+    fn into_response(self) -> Response {
+        response(StatusCode::OK, self.media_type, self.text)
+    }
+
+    fn responses() -> Vec<(StatusCode, Content)> {
+        vec![
+            (StatusCode::OK, Content::of::<LedgerReport>(JSON)),
+            (StatusCode::OK, Content::of::<String>(CSV)),
+        ]
+    }
+}
 
 /// Answers `/v1/ledger`.
-pub(super) async fn ledger(admin: &Admin, query: Option<&str>) -> Result<Answer, Denied> {
-    let asked = asked::read(query).map_err(Denied::bad)?;
+pub(super) async fn ledger(Call { admin, uri, .. }: Call) -> Result<LedgerReply, ApiError> {
+    let asked = asked::read(uri.query()).map_err(ApiError::bad_request)?;
     let (history, query) = (&admin.gateway.history, &asked.query);
     let freshness = if asked.is_of_replica {
         let at = history.cluster.look(|state| state.quota().now());
-        json!({"replica_at_ms": at.0, "lag_ms": clock::stamp().since(at)})
+        Freshness::Replica { replica_at_ms: at.0, lag_ms: clock::stamp().since(at) }
     } else {
         let hint = "ask for freshness=replica to see what this node has";
         caught_up(&admin.gateway.member)
             .await
-            .map_err(|why| Denied::unavailable(format!("no current answer: {why}; {hint}")))?;
-        json!("current")
+            .map_err(|why| ApiError::unavailable(format!("no current answer: {why}; {hint}")))?;
+        Freshness::Current("current")
     };
     let found = query.run(&history.archiver).map_err(|why| match why {
-        Unanswered::TooLarge(why) => Denied::bad(why),
-        Unanswered::Unavailable(why) => Denied::unavailable(why),
+        Unanswered::TooLarge(why) => ApiError::bad_request(why),
+        Unanswered::Unavailable(why) => ApiError::unavailable(why),
     })?;
     let rows = found.lines.iter().map(|line| lines::described(query, line));
     if asked.is_csv {
         let columns = lines::csv_columns(query);
         let text = joined(lines::csv_head(&columns), rows.map(|row| lines::csv_line(&columns, &row)), "")?;
-        return Ok(typed(StatusCode::OK, "text/csv; charset=utf-8", text.into()));
+        return Ok(LedgerReply { media_type: CSV, text });
     }
-    let fields = json!(query.group_by.iter().map(ToString::to_string).collect::<Vec<_>>());
     let suspects = query.filters.iter().filter(|_| found.lines.is_empty() && found.missing == 0);
-    let unmatched = json!(suspects.filter_map(|filter| unmatched(admin, filter)).collect::<Vec<_>>());
-    let notes = json!(notes(query, &found));
-    let head = format!(
-        r#"{{"freshness": {freshness}, "fields": {fields}, "notes": {notes}, "unmatched": {unmatched}, "rows": ["#
-    );
-    let text = joined(head, rows.map(|row| row.to_string()), ",")? + "]}\n";
-    Ok(typed(StatusCode::OK, "application/json", text.into()))
+    let report = LedgerReport {
+        freshness,
+        fields: query.group_by.iter().map(ToString::to_string).collect(),
+        notes: notes(query, &found),
+        unmatched: suspects.filter_map(|filter| unmatched(&admin, filter)).collect(),
+        rows: Vec::new(),
+    };
+    let report = serde_json::to_string(&report).expect("a report is plain data");
+    let head = report.strip_suffix("]}").expect("`rows` is the last field").to_owned();
+    Ok(LedgerReply { media_type: JSON, text: joined(head, rows.map(|row| row.to_string()), ",")? + "]}\n" })
 }
 
 /// Line by line, since a tree of all of them would take many times their size.
-fn joined(mut text: String, lines: impl Iterator<Item = String>, between: &str) -> Result<String, Denied> {
+fn joined(mut text: String, lines: impl Iterator<Item = String>, between: &str) -> Result<String, ApiError> {
     for (at, line) in lines.enumerate() {
         text.extend([if at == 0 { "" } else { between }, "\n", &line]);
         if text.len() > MOST_BYTES {
-            return Err(Denied::bad(
+            return Err(ApiError::bad_request(
                 "the answer is over 250 MiB: ask for CSV, the top lines, or a shorter time".to_owned(),
             ));
         }

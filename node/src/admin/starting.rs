@@ -5,9 +5,10 @@ use std::convert::Infallible;
 use std::pin::pin;
 use std::time::Duration;
 
+use axum::response::Response;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use http::{HeaderValue, Method, Request, StatusCode, header};
+use http::{HeaderValue, Method, Request, header};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use hyper::server::conn::http1::Builder;
@@ -17,7 +18,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{sleep, timeout};
 use tollgate_cluster::run::Node;
 
-use super::{ACCEPT_PAUSE, Answer, answers, barred, regions};
+use super::reply::{ApiError, Reply as _};
+use super::{ACCEPT_PAUSE, authenticate, regions};
 
 /// Who comes during a usual start waits for it.
 const USUAL: Duration = Duration::from_secs(5);
@@ -84,13 +86,13 @@ impl Starting {
         let _client_went_away = builder.serve_connection(TokioIo::new(stream), service).await;
     }
 
-    async fn answer(&self, mut request: Request<Incoming>, port: Port, awaited: Awaited<'_>) -> Answer {
+    async fn answer(&self, mut request: Request<Incoming>, port: Port, awaited: Awaited<'_>) -> Response {
         match (port, request.uri().path(), awaited) {
-            (Port::Admin, "/healthz", _) => return answers::text("ok\n"),
+            (Port::Admin, "/healthz", _) => return "ok\n".to_owned().into_response(),
             (Port::Admin, regions::RECOVER, Awaited::Leader(node)) if request.method() == Method::POST => {
-                return match barred(self.token.as_deref(), &request) {
-                    Some(refusal) => refusal,
-                    None => regions::recover(node, request.uri().query()).await,
+                return match authenticate(self.token.as_deref(), &request) {
+                    Err(error) => error.into_response(),
+                    Ok(()) => regions::recover_node(node, request.uri().query()).await.into_response(),
                 };
             }
             _ => {}
@@ -98,7 +100,7 @@ impl Starting {
         // A connection that is closed with bytes unread is reset, and the answer is lost.
         let read = async { while let Some(Ok(_)) = request.body_mut().frame().await {} };
         let _too_slow = timeout(READING, read).await;
-        let mut answer = answers::problem(StatusCode::SERVICE_UNAVAILABLE, &awaited.why());
+        let mut answer = ApiError::unavailable(awaited.why()).into_response();
         answer.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from_static("1"));
         answer
     }

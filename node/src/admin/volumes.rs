@@ -2,14 +2,35 @@
 
 use std::sync::atomic::Ordering;
 
-use http::StatusCode;
-use serde_json::json;
+use schemars::JsonSchema;
+use serde::Serialize;
 use tollgate_ratelimit::ledger::rows::{Grain, Term};
 
-use super::answers::{problem, value};
-use super::{Admin, Answer};
+use super::reply::{ApiError, Json, JsonResult};
+use super::route::Call;
 
-pub(super) fn list(admin: &Admin) -> Answer {
+#[derive(Serialize, JsonSchema)]
+pub(super) struct VolumeList {
+    /// The cluster's data format.
+    format: Option<u32>,
+    rows_in_memory: usize,
+    /// The number of exported volumes, if this node exports.
+    exported: Option<usize>,
+    volumes: Vec<VolumeStatus>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct VolumeStatus {
+    digest: String,
+    since: String,
+    until: String,
+    rows: u64,
+    bytes: u64,
+    /// Whether this node has the file.
+    here: bool,
+}
+
+pub(super) async fn list(Call { admin, .. }: Call) -> Json<VolumeList> {
     let history = &admin.gateway.history;
     let (format, rows, archive) = history.cluster.look(|state| {
         (
@@ -19,22 +40,23 @@ pub(super) fn list(admin: &Admin) -> Answer {
         )
     });
     let hour = |hour| Term::of(Grain::Hour, hour).to_string();
-    let volumes = archive.volumes.iter().map(|one| json!({
-        "digest": one.digest.to_string(), "since": hour(one.first_hour), "until": hour(one.end_hour),
-        "rows": one.rows, "bytes": one.bytes, "here": history.archiver.setup.folder.volume(one.digest).exists(),
-    }));
-    let answer = json!({
-        "format": format,
-        "rows_in_memory": rows + archive.closing.map_or(0, |closing| closing.rows.count()),
-        "exported": history.exported.as_ref().map(|count| count.load(Ordering::Relaxed)),
-        "volumes": volumes.collect::<Vec<_>>(),
+    let volumes = archive.volumes.iter().map(|one| VolumeStatus {
+        digest: one.digest.to_string(),
+        since: hour(one.first_hour),
+        until: hour(one.end_hour),
+        rows: one.rows,
+        bytes: one.bytes,
+        here: history.archiver.setup.folder.volume(one.digest).exists(),
     });
-    value(StatusCode::OK, &answer)
+    Json(VolumeList {
+        format,
+        volumes: volumes.collect(),
+        rows_in_memory: rows + archive.closing.map_or(0, |closing| closing.rows.count()),
+        exported: history.exported.as_ref().map(|count| count.load(Ordering::Relaxed)),
+    })
 }
 
-pub(super) fn close(admin: &Admin) -> Answer {
-    match admin.gateway.history.archiver.close() {
-        Ok(()) => list(admin),
-        Err(why) => problem(StatusCode::SERVICE_UNAVAILABLE, &why),
-    }
+pub(super) async fn close(call: Call) -> JsonResult<VolumeList> {
+    call.admin.gateway.history.archiver.close().map_err(ApiError::unavailable)?;
+    Ok(list(call).await)
 }

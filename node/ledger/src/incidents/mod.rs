@@ -8,6 +8,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tollgate_ratelimit::cover::matches;
 use tollgate_runtime::clock;
@@ -26,7 +27,7 @@ const MINUTE_MS: u64 = 60_000;
 const WRITE_EVERY: Duration = Duration::from_secs(1);
 
 /// What happened to one request. Texts are empty where they are not known.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Incident {
     /// When it ended.

@@ -5,6 +5,7 @@ use tollgate_ledger::query::{Field, Filter, Period, Query, time};
 use tollgate_ratelimit::ledger::rows::Column;
 
 use crate::admin::question::{self, pairs};
+use crate::admin::route::{Parameter, Values};
 
 const USUAL_GROUPS: &str = "consumer,model,backend,day";
 /// Filters, and fields to group by.
@@ -16,6 +17,29 @@ pub(super) struct Asked {
     pub(super) is_csv: bool,
     /// What this node has, at once, instead of all that any node was told before.
     pub(super) is_of_replica: bool,
+}
+
+pub(in crate::admin) fn parameters() -> Vec<Parameter> {
+    let others = [
+        Parameter::new("tag:", Values::Prefixed, "Filter by tags, as `tag:NAME=PATTERN`."),
+        question::SINCE,
+        question::UNTIL,
+        question::TIME_ZONE,
+        Parameter::new(
+            "group_by",
+            Values::Text,
+            "Comma-separated filter fields, and `hour`, `day` or `month`.",
+        ),
+        Parameter::new("top", Values::PositiveInteger, "Return only this number of the largest rows."),
+        Parameter::new("partial", Values::Boolean, "Respond even if this node lacks some volumes."),
+        Parameter::new("format", Values::OneOf(&["json", "csv"]), "The response format."),
+        Parameter::new(
+            "freshness",
+            Values::OneOf(&["current", "replica"]),
+            "`replica` reads this node's copy without contacting the leader.",
+        ),
+    ];
+    Column::ALL.into_iter().map(|column| question::filter(column.name())).chain(others).collect()
 }
 
 pub(super) fn read(query: Option<&str>) -> Result<Asked, String> {

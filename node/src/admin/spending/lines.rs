@@ -1,10 +1,17 @@
 //! Lines of the ledger as JSON and as CSV.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 
+use schemars::JsonSchema;
+use serde::Serialize;
 use serde_json::{Value, json};
 use tollgate_ledger::query::{Line, Period, Query, time};
+use tollgate_ratelimit::Usage;
+use tollgate_ratelimit::ledger::rows::Change;
 use tollgate_ratelimit::money::format_usd;
+
+use crate::admin::schemas;
 
 /// Every CSV begins with these, so that they keep their places. Further fields follow where they are grouped by.
 const CSV: [&str; 19] = [
@@ -29,36 +36,60 @@ const CSV: [&str; 19] = [
     "reasoning_tokens",
 ];
 
+/// The totals of one group. Further properties hold the grouped fields and the period: `day`, `until`, and `hour` or `month`.
+#[derive(Serialize, JsonSchema)]
+pub(super) struct LedgerRow {
+    requests: u64,
+    estimated_requests: u64,
+    unknown_requests: u64,
+    unpriced_requests: u64,
+    #[serde(with = "schemas::Usage")]
+    usage: Usage,
+    #[serde(with = "schemas::Usage")]
+    estimated_usage: Usage,
+    #[serde(with = "schemas::Usage")]
+    unknown_usage: Usage,
+    cost_nano_usd: u64,
+    cost_usd: String,
+    #[serde(with = "schemas::Corrections")]
+    corrections: Change,
+    #[serde(flatten)]
+    group: BTreeMap<String, String>,
+}
+
 pub(super) fn described(query: &Query, line: &Line) -> Value {
     let row = line.figures.row();
-    let mut shown = json!({
-        "requests": row.requests,
-        "estimated_requests": row.estimated_requests,
-        "unknown_requests": row.unknown_requests,
-        "usage": row.usage,
-        "estimated_usage": row.estimated_usage,
-        "unknown_usage": row.unknown_usage,
-        "cost_nano_usd": row.cost_nano_usd,
-        "cost_usd": dollars(row.cost_nano_usd),
-        "unpriced_requests": line.figures.unpriced_requests(),
-        "corrections": line.figures.change(),
-    });
-    for (field, value) in query.group_by.iter().zip(line.values()) {
-        shown[field.to_string()] = json!(value);
-    }
+    json!(LedgerRow {
+        requests: row.requests,
+        estimated_requests: row.estimated_requests,
+        unknown_requests: row.unknown_requests,
+        unpriced_requests: line.figures.unpriced_requests(),
+        usage: row.usage,
+        estimated_usage: row.estimated_usage,
+        unknown_usage: row.unknown_usage,
+        cost_nano_usd: row.cost_nano_usd,
+        cost_usd: dollars(row.cost_nano_usd),
+        corrections: line.figures.change(),
+        group: group(query, line),
+    })
+}
+
+fn group(query: &Query, line: &Line) -> BTreeMap<String, String> {
+    let names = query.group_by.iter().map(ToString::to_string);
+    let mut shown: BTreeMap<_, _> = names.zip(line.values().map(str::to_owned)).collect();
     if let Some(period) = query.period {
         let (first, end) = line.hours;
         let written = |hour, form: &str| {
-            json!(time::local(hour, &query.zone).strftime(form).to_string().replace("+00:00", "Z"))
+            time::local(hour, &query.zone).strftime(form).to_string().replace("+00:00", "Z")
         };
         let (day, hour) = ("%Y-%m-%d", "%Y-%m-%dT%H:%M%:z");
         let is_hour = end - first == 1;
-        shown["day"] = written(first, day);
-        shown["until"] = written(end, if is_hour { hour } else { day });
+        shown.insert("day".to_owned(), written(first, day));
+        shown.insert("until".to_owned(), written(end, if is_hour { hour } else { day }));
         if is_hour {
-            shown["hour"] = written(first, hour);
+            shown.insert("hour".to_owned(), written(first, hour));
         } else if period == Period::Month {
-            shown["month"] = written(first, "%Y-%m");
+            shown.insert("month".to_owned(), written(first, "%Y-%m"));
         }
     }
     shown

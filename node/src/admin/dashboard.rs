@@ -1,0 +1,34 @@
+//! The dashboard: one static page that fetches its data from this API.
+
+use axum::response::Response;
+use http::{HeaderMap, HeaderValue, StatusCode, header};
+
+use super::reply::response;
+
+const DASHBOARD: &str = concat!(
+    include_str!("dashboard/page.html"),
+    "<style>",
+    include_str!("dashboard/style.css"),
+    "</style><script>",
+    include_str!("dashboard/draw.js"),
+    include_str!("dashboard/show.js"),
+    "</script>"
+);
+/// Nothing from elsewhere, and nothing to elsewhere.
+const DASHBOARD_MAY: &str = "default-src 'none'; script-src 'unsafe-inline'; style-src 'unsafe-inline'; connect-src 'self'; \
+                             frame-ancestors 'none'; base-uri 'none'; form-action 'none'";
+
+/// The same for everybody, and without any figure: those it asks for, with the token that it is given.
+pub(super) fn page() -> Response {
+    let mut page = response(StatusCode::OK, "text/html; charset=utf-8", DASHBOARD);
+    let headers = page.headers_mut();
+    headers.insert(header::CONTENT_SECURITY_POLICY, HeaderValue::from_static(DASHBOARD_MAY));
+    headers.insert(header::X_FRAME_OPTIONS, HeaderValue::from_static("DENY"));
+    headers.insert(header::REFERRER_POLICY, HeaderValue::from_static("no-referrer"));
+    page
+}
+
+pub(super) fn is_browser(headers: &HeaderMap) -> bool {
+    let accepted = headers.get(header::ACCEPT).and_then(|value| value.to_str().ok());
+    accepted.is_some_and(|accepted| accepted.contains("text/html"))
+}

@@ -1,0 +1,119 @@
+//! Turns the route table into an axum router, and applies what all routes share: authentication, concurrency limits and
+//! the audit log.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use axum::Router;
+use axum::extract::rejection::RawPathParamsRejection;
+use axum::extract::{RawPathParams, Request, State};
+use axum::response::Response;
+use axum::routing::{MethodFilter, on};
+use http::{Method, StatusCode, Uri, header};
+use hyper::body::Incoming;
+use tokio::runtime::Handle;
+use tower_service::Service as _;
+
+use super::reply::ApiError;
+use super::route::{Call, Kind, RequestBody, Route};
+use super::routes::ROUTES;
+use super::{Admin, audit, authenticate, dashboard, resources};
+
+type PathParameters = Result<RawPathParams, RawPathParamsRejection>;
+
+pub(super) fn new(admin: Arc<Admin>) -> Router {
+    let router = ROUTES.iter().fold(Router::new(), |router, route| {
+        let method = MethodFilter::try_from(route.method.clone()).expect("routes use standard methods");
+        let handler = move |State(admin): State<Arc<Admin>>, path: PathParameters, request: Request| async move {
+            dispatch(admin, route, path, request).await.unwrap_or_else(ApiError::into_response)
+        };
+        router.route(route.path, on(method, handler))
+    });
+    router.fallback(unmatched).method_not_allowed_fallback(unmatched).with_state(admin)
+}
+
+/// Responds to one request from the client at `peer`.
+pub(super) async fn respond(
+    mut router: Router,
+    mut request: Request<Incoming>,
+    peer: SocketAddr,
+) -> Response {
+    if request.uri().path() == "/"
+        && request.method() == Method::GET
+        && dashboard::is_browser(request.headers())
+    {
+        return dashboard::page();
+    }
+    if let Some(uri) = without_empty_segments(request.uri()) {
+        *request.uri_mut() = uri;
+    }
+    request.extensions_mut().insert(peer);
+    let Ok(response) = router.call(request).await;
+    response
+}
+
+/// Resource paths may have trailing or repeated slashes, such as an empty namespace.
+fn without_empty_segments(uri: &Uri) -> Option<Uri> {
+    let rest = uri.path().strip_prefix(resources::PATH)?.strip_prefix('/')?;
+    let segments: Vec<&str> = std::iter::once(resources::PATH)
+        .chain(rest.split('/').filter(|segment| !segment.is_empty()))
+        .collect();
+    let mut parts = uri.clone().into_parts();
+    parts.path_and_query =
+        Some(format!("{}?{}", segments.join("/"), uri.query().unwrap_or_default()).parse().ok()?);
+    Uri::from_parts(parts).ok()
+}
+
+async fn dispatch(
+    admin: Arc<Admin>,
+    route: &'static Route,
+    path: PathParameters,
+    request: Request,
+) -> Result<Response, ApiError> {
+    let limit = match route.kind {
+        Kind::Probe => return Ok((route.handler)(call(admin, path, request)?).await),
+        Kind::Standard => &admin.room.questions,
+        Kind::LedgerQuery => &admin.room.queries,
+    };
+    authenticate(admin.token.as_deref(), &request)?;
+    let permit = Arc::clone(limit).acquire_owned().await;
+    let (call, runtime) = (call(Arc::clone(&admin), path, request)?, Handle::current());
+    // Handlers may block for seconds. This task keeps the permit and runs to its end even if the client disconnects.
+    let task = tokio::task::spawn_blocking(move || {
+        let _permit = permit;
+        let (uri, operator) = (call.uri.clone(), call.operator.clone());
+        let response = runtime.block_on((route.handler)(call));
+        if route.is_audited && response.status().is_success() {
+            audit::acted(&admin, uri.path(), operator);
+        }
+        response
+    });
+    task.await
+        .map_err(|_| ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, "internal error; see the node's log"))
+}
+
+fn call(admin: Arc<Admin>, path: PathParameters, request: Request) -> Result<Call, ApiError> {
+    let path = path.map_err(|rejection| ApiError::bad_request(rejection.body_text()))?;
+    let (head, stream) = request.into_parts();
+    let content_type = head.headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
+    let media_type =
+        content_type.unwrap_or_default().split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
+    let peer = head.extensions.get().expect("`respond` adds the client's address");
+    Ok(Call {
+        admin,
+        operator: audit::operator(&head.headers, *peer),
+        path: path.iter().map(|(_, value)| value.to_owned()).collect(),
+        uri: head.uri,
+        body: RequestBody { media_type, stream },
+    })
+}
+
+/// As released, the status depends on the method and not on whether the path exists.
+async fn unmatched(State(admin): State<Arc<Admin>>, request: Request) -> Response {
+    let (method, path) = (request.method(), request.uri().path());
+    let is_lookup = matches!(*method, Method::GET | Method::HEAD)
+        || (method == Method::DELETE && path.starts_with(resources::PATH));
+    let status = if is_lookup { StatusCode::NOT_FOUND } else { StatusCode::METHOD_NOT_ALLOWED };
+    let error = ApiError::new(status, format!("there is no operation {method} {path}; GET / lists them"));
+    authenticate(admin.token.as_deref(), &request).err().unwrap_or(error).into_response()
+}

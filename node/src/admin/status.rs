@@ -1,0 +1,187 @@
+//! This node's probes, metrics and status.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Write as _;
+
+use axum::response::Response;
+use http::StatusCode;
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::Value;
+use tollgate_cluster::figures;
+use tollgate_crds::Severity;
+use tollgate_ratelimit::budget::Enforcement;
+
+use tollgate_upstream::choice::Readiness;
+use tollgate_upstream::keys::Standing;
+
+use super::nodes::ClusterStatus;
+use super::reply::{ApiError, ConfigProblem, Content, Json, Reply, response};
+use super::route::Call;
+use crate::config::{Active, endings};
+
+const PROMETHEUS: &str = "text/plain; version=0.0.4; charset=utf-8";
+
+/// The state of this node.
+#[derive(Serialize, JsonSchema)]
+pub(super) struct Status {
+    version: &'static str,
+    uptime_s: u64,
+    draining: bool,
+    running_requests: u64,
+    most_running_requests: u64,
+    config: ConfigStatus,
+    /// Keys and certificates that expire soon. Each has the fields `what` and `ends`.
+    #[schemars(with = "Vec<BTreeMap<String, String>>")]
+    ending: Vec<Value>,
+    backends: Vec<BackendStatus>,
+    cluster: ClusterStatus,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct ConfigStatus {
+    revision: u64,
+    problems: Vec<ConfigProblem>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct BackendStatus {
+    name: String,
+    usable: bool,
+    /// `ready`, `doubted`, `resting` or `broken`.
+    health: &'static str,
+    keys: Vec<BackendKeyStatus>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct BackendKeyStatus {
+    /// The key's position in the backend's list, never the key itself.
+    key: u32,
+    running: u32,
+    requests: u64,
+    /// Requests that the provider rejected because of this key.
+    turned_away: u64,
+    /// The remaining backoff.
+    rests_ms: u64,
+}
+
+/// Metrics in the Prometheus text format.
+pub(super) struct Metrics(String);
+
+impl Reply for Metrics {
+    fn into_response(self) -> Response {
+        response(StatusCode::OK, PROMETHEUS, self.0)
+    }
+
+    fn responses() -> Vec<(StatusCode, Content)> {
+        vec![(StatusCode::OK, Content::of::<String>(PROMETHEUS))]
+    }
+}
+
+/// Serving and able to admit.
+pub(super) async fn ready(Call { admin, .. }: Call) -> Result<String, ApiError> {
+    let config = admin.gateway.config.latest();
+    let slots = &admin.gateway.slots;
+    let reason = if *admin.draining.borrow() {
+        "draining: this node is shutting down"
+    } else if config.revision == 0 {
+        "no configuration yet"
+    } else if slots.held() >= slots.limit() {
+        "at the limit of running requests"
+    } else if let Some(failure) = admin.gateway.member.failure() {
+        return Err(ApiError::unavailable(failure));
+    } else {
+        return match admin.gateway.member.cut_off() {
+            // Others are paid from what this node holds, or not at all.
+            Some(why) if has_strict_budgets(&config) && !admin.gateway.member.wallet.is_regional() => {
+                Err(ApiError::unavailable(format!("strict budgets can't be paid: {why}")))
+            }
+            Some(why) => Ok(format!("ready\n{why}\n{}", remarks(&config))),
+            None => Ok(format!("ready\n{}", remarks(&config))),
+        };
+    };
+    Err(ApiError::unavailable(reason))
+}
+
+fn has_strict_budgets(config: &Active) -> bool {
+    config.snapshot.quota.budgets.all().iter().any(|kept| kept.budget.enforcement == Enforcement::Strict)
+}
+
+/// The process is up, and not in a state that a new start would end.
+pub(super) async fn healthy(Call { admin, .. }: Call) -> Result<String, ApiError> {
+    match admin.gateway.member.ended() {
+        Some(failure) => Err(ApiError::unavailable(format!("this node has to be started anew: {failure}"))),
+        None => Ok("ok\n".to_owned()),
+    }
+}
+
+/// What somebody should look at, though the node serves. Anybody may ask, so there are numbers and kinds, and no names.
+fn remarks(config: &Active) -> String {
+    let rejected = config.problems.iter().filter(|problem| problem.severity == Severity::Rejected);
+    let mut kinds: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
+    for problem in rejected {
+        let kind = problem.resource.split(' ').next().unwrap_or_default();
+        kinds.entry(kind).or_default().insert(&problem.resource);
+    }
+    let rejected =
+        kinds.into_iter().map(|(kind, all)| format!("{kind}: {} rejected in whole or in part\n", all.len()));
+    let mut remarks: String = rejected.collect();
+    let ending = endings::soon(&config.snapshot).len();
+    if ending > 0 {
+        let _strings_take_all = writeln!(remarks, "keys and certificates: {ending} end soon or have ended");
+    }
+    if !remarks.is_empty() {
+        remarks.push_str("GET /v1/status names them\n");
+    }
+    remarks
+}
+
+#[expect(clippy::cast_precision_loss, reason = "running requests are far below 2^52")]
+pub(super) async fn metrics(Call { admin, .. }: Call) -> Metrics {
+    admin.gauges.in_flight.set(admin.gateway.slots.held() as f64);
+    let member = &admin.gateway.member;
+    figures::observe(&member.node, &member.wallet);
+    Metrics(admin.prometheus.render() + &super::budget_metrics::render(&admin.gateway.history))
+}
+
+pub(super) async fn status(Call { admin, .. }: Call) -> Json<Status> {
+    let config = admin.gateway.config.latest();
+    let now_ms = admin.gateway.elapsed_ms();
+    let backends = config.snapshot.backends.iter().map(|backend| {
+        let upstream = config.upstreams.get(&backend.name);
+        let readiness = upstream.map_or(Readiness::Broken, |upstream| upstream.readiness("", now_ms));
+        let health = match readiness {
+            Readiness::Ready => "ready",
+            Readiness::Doubted => "doubted",
+            Readiness::Resting => "resting",
+            Readiness::Broken => "broken",
+        };
+        let keys = upstream.and_then(|upstream| upstream.proof.keys.as_ref());
+        let keys = keys.iter().flat_map(|keys| keys.standings(now_ms)).map(key).collect();
+        BackendStatus {
+            name: backend.name.to_string(),
+            usable: readiness <= Readiness::Doubted,
+            health,
+            keys,
+        }
+    });
+    Json(Status {
+        version: env!("CARGO_PKG_VERSION"),
+        uptime_s: now_ms / 1_000,
+        draining: *admin.draining.borrow(),
+        running_requests: admin.gateway.slots.held(),
+        most_running_requests: admin.gateway.slots.limit(),
+        config: ConfigStatus {
+            revision: config.revision,
+            problems: config.problems.iter().map(ConfigProblem::from).collect(),
+        },
+        ending: endings::soon(&config.snapshot).iter().map(endings::Ending::shown).collect(),
+        backends: backends.collect(),
+        cluster: super::nodes::summary(&admin.gateway.member),
+    })
+}
+
+fn key(key: Standing) -> BackendKeyStatus {
+    let Standing { number, running, requests, turned_away, rest_ms } = key;
+    BackendKeyStatus { key: number, running, requests, turned_away, rests_ms: rest_ms }
+}

@@ -1,0 +1,238 @@
+//! The admin API of a real node against its own OpenAPI document.
+
+use std::collections::BTreeSet;
+
+use serde_json::{Value, json};
+use tollgate_harness::gateway::Settings;
+use tollgate_harness::{Answer, Ask, Gateway, Simulator, until};
+
+const TOKEN: &str = "Bearer admin-token";
+const CONSUMER: &str = r#"{"apiVersion": "tollgate.dev/v1alpha1", "kind": "Consumer", "metadata": {"name": "carol"},
+    "spec": {"team": "chat"}}"#;
+const CLASS: &str = r#"{"apiVersion": "gateway.networking.k8s.io/v1", "kind": "GatewayClass", "metadata": {"name": "other"},
+    "spec": {"controllerName": "gateway.envoyproxy.io/gatewayclass-controller"}}"#;
+const UNKNOWN_FIELD: &str = r#"{"apiVersion": "tollgate.dev/v1alpha1", "kind": "Consumer", "metadata": {"name": "dave"},
+    "spec": {"tame": "chat"}}"#;
+const NEW_KEY: &str = r#"{"consumer": "carol",
+    "add": {"name": "a", "hash": "sha256:0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef"}}"#;
+
+/// Calls in order: method and path in the document, the path to call if it differs, request body, expected status.
+#[rustfmt::skip]
+const CALLS: &[(&str, &str, &str, u16)] = &[
+    ("GET /",                        "", "", 200),
+    ("GET /openapi.json",            "", "", 200),
+    ("GET /healthz",                 "", "", 200),
+    ("GET /readyz",                  "", "", 200),
+    ("GET /metrics",                 "", "", 200),
+    ("GET /v1/status",               "", "", 200),
+    ("GET /v1/ledger",               "", "", 200),
+    ("GET /v1/ledger",               "/v1/ledger?freshness=replica&group_by=tag:env,hour&tag:env=prod", "", 200),
+    ("GET /v1/ledger",               "/v1/ledger?format=csv", "", 200),
+    ("GET /v1/ledger",               "/v1/ledger?consumr=x", "", 400),
+    ("GET /v1/incidents",            "", "", 200),
+    ("GET /v1/refusals",             "", "", 200),
+    ("POST /v1/explain",             "", r#"{"model": "assistant", "key": "sk-bob"}"#, 200),
+    ("POST /v1/explain",             "", r#"{"model": "unknown"}"#, 200),
+    ("POST /v1/explain",             "", "{", 400),
+    ("GET /v1/budgets",              "", "", 200),
+    ("GET /v1/budgets/forecast",     "", "", 200),
+    ("POST /v1/budgets/reset",       "", r#"{"budget": "monthly", "reason": "test"}"#, 200),
+    ("POST /v1/budgets/give",        "", r#"{"budget": "trial", "amount": 5, "reason": "test"}"#, 200),
+    ("GET /v1/budgets/log",          "", "", 200),
+    ("POST /v1/volumes/close",       "", "", 200),
+    ("GET /v1/volumes",              "", "", 200),
+    ("PUT /v1/resources",            "", CONSUMER, 200),
+    ("PUT /v1/resources",            "", UNKNOWN_FIELD, 422),
+    ("POST /v1/resources",           "", CLASS, 200),
+    ("GET /v1/resources",            "", "", 200),
+    ("GET /v1/resources",            "/v1/resources/?kind=budgets", "", 200),
+    ("DELETE /v1/resources",         "/v1/resources?dry-run=true", CONSUMER, 200),
+    ("POST /v1/keys",                "", NEW_KEY, 200),
+    ("GET /v1/keys",                 "", "", 200),
+    ("GET /v1/resources/{kind}/{namespace}/{name}",    "/v1/resources/Consumer/default/%63arol", "", 200),
+    ("DELETE /v1/resources/{kind}/{namespace}/{name}", "/v1/resources/Consumer/default/carol", "", 200),
+    ("GET /v1/resources/{kind}/{name}",                "/v1/resources/GatewayClass//other", "", 200),
+    ("GET /v1/resources/{kind}/{name}",                "/v1/resources/GatewayClass/%FF", "", 400),
+    ("DELETE /v1/resources/{kind}/{name}",             "/v1/resources/GatewayClass/other", "", 200),
+    ("GET /v1/nodes",                "", "", 200),
+    ("POST /v1/nodes/{id}/promote",  "", "", 200),
+    ("POST /v1/nodes/{id}/forget",   "", "", 409), // It is running.
+    ("POST /v1/nodes/leave",         "", "", 409), // It is the only voter.
+    ("GET /v1/regions",              "", "", 200),
+    ("POST /v1/regions/release",     "/v1/regions/release?region=a", "", 409), // No region is lost.
+    ("POST /v1/cluster/recover",     "", "", 409), // No majority is lost.
+    ("POST /v1/cluster/join-token",  "", "", 200),
+    ("POST /v1/cluster/gossip-key",  "", "", 200),
+    ("POST /v1/snapshot",            "", "", 200),
+    ("GET /v1/audit",                "", "", 200),
+];
+
+#[tokio::test]
+async fn every_operation_is_routed_needs_the_token_and_matches_its_schemas() {
+    let (gateway, _simulator) = node_with_traffic().await;
+    let document = send(&gateway, Ask::get("/openapi.json")).await.json();
+    let node = send(&gateway, Ask::get("/v1/nodes")).await.json()[0]["id"].to_string();
+    let paths = document["paths"].as_object().unwrap().iter();
+    let documented = paths.flat_map(|(path, item)| {
+        item.as_object().unwrap().keys().map(move |method| format!("{} {path}", method.to_uppercase()))
+    });
+    assert_eq!(documented.collect::<BTreeSet<_>>(), CALLS.iter().map(|call| call.0.to_owned()).collect());
+
+    for (name, path, body, status) in CALLS {
+        let (method, template) = name.split_once(' ').unwrap();
+        let operation = &document["paths"][template][method.to_lowercase()];
+        let path = if path.is_empty() { template } else { path }.replace("{id}", &node);
+        let request = Ask { method: method.parse().unwrap(), ..Ask::post(&path, *body) };
+
+        let is_probe = ["/healthz", "/readyz"].contains(&template);
+        assert_eq!(operation["security"] == json!([]), is_probe, "{name}");
+        assert_eq!(gateway.admin.send(&request).await.status, if is_probe { 200 } else { 401 }, "{name}");
+
+        assert_eq!(operation["requestBody"].is_null(), body.is_empty(), "{name}");
+        if let Ok(body) = serde_json::from_str(body) {
+            let schema = &operation["requestBody"]["content"]["application/json"]["schema"];
+            validate(&document, schema, &body).unwrap_or_else(|error| panic!("request of {name}: {error}"));
+        }
+
+        let response = send(&gateway, request).await;
+        assert_eq!(response.status, *status, "{name}: {}", response.text());
+        let key = if *status < 300 { status.to_string() } else { "default".to_owned() };
+        let media_type = response.header("content-type").unwrap();
+        let body = if media_type == "application/json" { response.json() } else { json!(response.text()) };
+        let schema = &operation["responses"][key]["content"][media_type]["schema"];
+        validate(&document, schema, &body).unwrap_or_else(|error| panic!("response of {name}: {error}"));
+    }
+
+    let audit = send(&gateway, Ask::get("/v1/audit")).await.json();
+    let actions: Vec<&Value> =
+        audit["changes"].as_array().unwrap().iter().map(|change| &change["action"]).collect();
+    assert_eq!(actions[..3], ["gossip-key", "join-token", "promote"], "only successful changes are audited");
+}
+
+#[tokio::test]
+async fn documented_query_parameters_are_accepted_and_unknown_operations_are_not() {
+    let (gateway, _simulator) = node_with_traffic().await;
+    let document = send(&gateway, Ask::get("/openapi.json")).await.json();
+    for (path, item) in document["paths"].as_object().unwrap() {
+        let parameters = item["get"]["parameters"].as_array().into_iter().flatten();
+        for parameter in parameters.filter(|parameter| parameter["in"] == "query") {
+            let (name, schema) = (parameter["name"].as_str().unwrap(), &parameter["schema"]);
+            let rest = match (name, schema["type"].as_str().unwrap()) {
+                ("since" | "until" | "at", _) => "=2h".to_owned(),
+                ("time_zone", _) => "=UTC".to_owned(),
+                (_, "integer") => "=1".to_owned(),
+                (_, "boolean") => "=true".to_owned(),
+                (_, "object") => "env=prod".to_owned(),
+                _ => format!("={}", schema["enum"][0].as_str().unwrap_or("team")),
+            };
+            send(&gateway, Ask::get(&format!("{path}?{name}{rest}"))).await.expect(200);
+        }
+    }
+    for (request, status) in [(Ask::get("/v1/nothing"), 404), (Ask::post("/healthz", ""), 405)] {
+        gateway.admin.send(&request).await.expect(401);
+        assert_eq!(send(&gateway, request).await.expect(status).json()["error"]["status"], status);
+    }
+    let too_long = json!({"model": "m".repeat(64 << 10)}).to_string();
+    assert!(
+        send(&gateway, Ask::post("/v1/explain", too_long))
+            .await
+            .expect(400)
+            .text()
+            .contains("at most 65536 bytes")
+    );
+}
+
+/// A node that has served one request and refused another.
+async fn node_with_traffic() -> (Gateway, Simulator) {
+    let simulator = Simulator::start(&[]).await;
+    let url = format!("http://{}/v1", simulator.address());
+    let variables = &[
+        ("TOLLGATE_ADMIN_TOKEN", "admin-token"),
+        ("OPENAI_API_KEY", "any"),
+        ("OPENAI_BASE_URL", &url),
+        ("ANTHROPIC_API_KEY", "any"),
+        ("ANTHROPIC_BASE_URL", &url),
+        ("ALICE_KEY", "sk-alice"),
+        ("BOB_KEY", "sk-bob"),
+    ];
+    let gateway = Gateway::with(Settings {
+        manifest: include_str!("ledger/company.yaml"),
+        variables,
+        ..Settings::default()
+    })
+    .await;
+    let chat = |model| Ask::chat(model).with("max_tokens", 20).header("authorization", "Bearer sk-bob");
+    until("a served request", async || (gateway.send(&chat("assistant")).await.status == 200).then_some(()))
+        .await;
+    gateway.send(&chat("unknown")).await.expect(404);
+    for (path, pointer) in
+        [("/v1/ledger", "/rows/0"), ("/v1/refusals", "/refusals/0"), ("/v1/budgets/forecast", "/buckets/0")]
+    {
+        until(path, async || send(&gateway, Ask::get(path)).await.json().pointer(pointer).map(drop)).await;
+    }
+    until("the cost in the budget, and the data format that has volumes", async || {
+        let budgets = send(&gateway, Ask::get("/v1/budgets")).await.json();
+        let is_charged =
+            budgets["budgets"].as_array()?.iter().all(|one| one["unit"] != "Cost" || one["spent"] != 0);
+        (is_charged && send(&gateway, Ask::get("/v1/volumes")).await.json()["format"].as_u64()? > 1)
+            .then_some(())
+    })
+    .await;
+    (gateway, simulator)
+}
+
+async fn send(gateway: &Gateway, request: Ask) -> Answer {
+    gateway.admin.send(&request.header("authorization", TOKEN)).await
+}
+
+/// Checks a value against the JSON Schema keywords that the document uses. It is stricter than the standard: an unknown
+/// keyword or an undeclared property is an error.
+fn validate(document: &Value, schema: &Value, value: &Value) -> Result<(), String> {
+    let Some(keywords) = schema.as_object() else {
+        return (*schema == true).then_some(()).ok_or_else(|| format!("no schema allows {value}"));
+    };
+    for (keyword, rule) in keywords {
+        let mut list = rule.as_array().map_or(std::slice::from_ref(rule), Vec::as_slice).iter();
+        let is_valid = match keyword.as_str() {
+            "$ref" => validate(document, document.pointer(&rule.as_str().unwrap()[1..]).unwrap(), value)
+                .map(|()| true)?,
+            "type" => list.any(|name| has_type(value, name.as_str().unwrap())),
+            "enum" | "const" => list.any(|allowed| allowed == value),
+            "anyOf" | "oneOf" => list.any(|schema| validate(document, schema, value).is_ok()),
+            "required" => !value.is_object() || list.all(|name| value.get(name.as_str().unwrap()).is_some()),
+            "minimum" => value.as_f64().is_none_or(|number| Some(number) >= rule.as_f64()),
+            "maximum" => value.as_f64() <= rule.as_f64(),
+            "minItems" | "maxItems" => *rule == value.as_array().unwrap().len(),
+            "items" => value
+                .as_array()
+                .into_iter()
+                .flatten()
+                .try_for_each(|item| validate(document, rule, item))
+                .map(|()| true)?,
+            "properties" | "additionalProperties" => {
+                for (name, field) in value.as_object().into_iter().flatten() {
+                    let schema = schema["properties"].get(name).unwrap_or(&schema["additionalProperties"]);
+                    validate(document, schema, field).map_err(|error| format!("{name}: {error}"))?;
+                }
+                true
+            }
+            "description" | "format" | "default" => true,
+            _ => panic!("unsupported keyword {keyword} in {schema}"),
+        };
+        if !is_valid {
+            return Err(format!("{value} violates {keyword}: {rule}"));
+        }
+    }
+    Ok(())
+}
+
+fn has_type(value: &Value, name: &str) -> bool {
+    match value {
+        Value::Null => name == "null",
+        Value::Bool(_) => name == "boolean",
+        Value::Number(number) => name == "number" || (name == "integer" && !number.is_f64()),
+        Value::String(_) => name == "string",
+        Value::Array(_) => name == "array",
+        Value::Object(_) => name == "object",
+    }
+}
