@@ -1,4 +1,4 @@
-//! The command line: as typed here, as needed in the commands.
+//! The command-line interface. Doc comments on commands and arguments become `--help` and the man pages.
 
 mod keys;
 mod ledger;
@@ -16,13 +16,13 @@ pub(crate) use keys::{KeyCommand, NewKey};
 pub(crate) use ledger::{AuditLook, Explain, Keeping, LedgerLook, Times, VolumeCommand};
 use values::{secret, some_seconds};
 
-/// Port 1975 and 1064 are those of Envoy AI Gateway's stand-alone mode: what points there works here.
+/// Ports 1975 and 1064 match Envoy AI Gateway's standalone mode, so that its clients work unchanged.
 const DEFAULT_LISTEN: &str = "127.0.0.1:1975";
 const DEFAULT_ADMIN: &str = "127.0.0.1:1064";
-/// Beside the clients' port.
+/// The port after the client port.
 pub(crate) const DEFAULT_CLUSTER: &str = "127.0.0.1:1976";
 
-/// Classes of this one are ours.
+/// The `controllerName` of the GatewayClasses that Tollgate serves by default.
 const DEFAULT_CONTROLLER: &str = "tollgate.dev/gateway";
 
 /// What `--version` prints after the name.
@@ -32,7 +32,7 @@ const VERSION: &str = if tollgate_cluster::planted::COMPILED_IN {
     env!("CARGO_PKG_VERSION")
 };
 
-/// An AI gateway: one endpoint for all models, with failover, metering and true limits.
+/// An AI gateway: one endpoint for all models, with failover, metering and strict limits.
 #[derive(Debug, Parser)]
 #[command(name = "tollgate", version = VERSION, arg_required_else_help = true)]
 pub(crate) struct Cli {
@@ -42,199 +42,206 @@ pub(crate) struct Cli {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Runs a node
+    /// Run a gateway node.
     ///
-    /// With nothing given: clients on 127.0.0.1:1975, admin on 127.0.0.1:1064, routes made from OPENAI_API_KEY,
-    /// ANTHROPIC_API_KEY and AZURE_OPENAI_API_KEY where set, and a built-in demo model, tollgate-demo.
+    /// By default, the node serves clients on 127.0.0.1:1975 and the admin API on 127.0.0.1:1064. If no routes are
+    /// configured, it serves the built-in model tollgate-demo and each provider whose API key is set: OPENAI_API_KEY,
+    /// ANTHROPIC_API_KEY, GEMINI_API_KEY or AZURE_OPENAI_API_KEY.
     Run(Box<Run>),
-    /// Writes a first file of configuration, for the providers whose keys are in the environment.
+    /// Create a configuration file for the providers whose API keys are in the environment.
     Init {
-        /// The file; nothing that exists is written over.
+        /// The file to create. An existing file is never overwritten.
         #[arg(default_value = "tollgate.yaml")]
         file: PathBuf,
     },
-    /// Checks manifests and prints every problem, and every remark on what is not honoured; exits 1 if there is a problem.
+    /// Check manifests and print errors and warnings. Exits with status 1 on errors.
     Validate(Validate),
-    /// Puts the resources of manifests into the cluster: all of them, or none if one is rejected.
+    /// Create or update resources from manifests. If any is rejected, nothing changes.
     Apply(Apply),
-    /// Shows resources, and what is wrong with them.
+    /// List resources and their errors.
     Get(Get),
-    /// Takes resources away that were applied.
+    /// Delete resources that were created with `apply`.
     Delete(Delete),
-    /// Shows the cluster as one of its nodes sees it.
+    /// Show the cluster's status as seen by one node.
     Status(Look),
-    /// Shows the cluster at work, anew each second: nodes, who spends how fast, what is left of budgets.
+    /// Show a live view of nodes, spending rates and remaining budgets.
     Top(Top),
-    /// Budgets and what is left of them.
+    /// Inspect, top up and reset budgets.
     #[command(subcommand)]
     Budget(BudgetCommand),
-    /// Keys of consumers.
+    /// Manage consumers' API keys.
     #[command(subcommand)]
     Key(KeyCommand),
-    /// Who spent what.
+    /// Report usage and cost.
     Ledger(Box<LedgerLook>),
-    /// The Parquet files that the ledger's older rows are in.
+    /// Manage ledger volumes, the Parquet files that hold older usage.
     #[command(subcommand)]
     Volume(VolumeCommand),
-    /// Why requests were refused, cut or failed over; with --model, what a call would meet now.
+    /// Explain why requests were refused, truncated or failed over, or dry-run one with --model.
     Explain(Box<Explain>),
-    /// Who changed what, and when.
+    /// Show the audit log of changes.
     Audit(AuditLook),
-    /// Who was refused lately, on any node, and what they were told.
+    /// List recently refused requests on all nodes, with their error messages.
     Refusals(RefusalsLook),
-    /// The cluster's nodes.
+    /// Manage cluster nodes.
     #[command(subcommand)]
     Node(NodeCommand),
-    /// Regions, and what they hold of budgets.
+    /// Manage regions and their quota.
     #[command(subcommand)]
     Region(RegionCommand),
-    /// Replaces a secret of the cluster while it runs.
+    /// Rotate a cluster secret without downtime.
     #[command(subcommand)]
     Rotate(RotateCommand),
-    /// Has a node write all that it has applied to a snapshot in its data folder, from which it starts the next time.
+    /// Write a Raft snapshot to a node's data directory, for use at its next start.
     Snapshot(Ask),
-    /// Prints the custom resource definitions as YAML.
+    /// Print the Kubernetes custom resource definitions (CRDs) as YAML.
     Crds,
-    /// Prints what a shell needs to complete this command: `source <(tollgate completions bash)`.
+    /// Print a shell completion script: `source <(tollgate completions bash)`.
     Completions { shell: clap_complete::Shell },
-    /// Prints a manual page: `tollgate man run | man -l -`.
+    /// Print a man page: `tollgate man run | man -l -`.
     Man {
-        /// The command, such as `run` or `budget give`; without one it is that of `tollgate`.
+        /// The subcommand, such as `run` or `budget give` [default: the main page].
         command: Vec<String>,
-        /// Write the pages of all commands into this folder instead
+        /// Write the pages of all commands to this directory.
         #[arg(long, value_name = "DIR", conflicts_with = "command")]
         all: Option<PathBuf>,
     },
-    /// Runs a provider to try things against: true token counts, streaming, scripted failures.
+    /// Run a mock provider for testing, with exact token counts, streaming and scripted failures.
     SimulateProvider(Box<tollgate_simulator::Options>),
 }
 
 /// Arguments of `tollgate run`.
 #[derive(Debug, Args)]
 pub(crate) struct Run {
-    /// Manifests: files, or folders of .yaml, .yml and .json files; several after one -f, or each with its own. Watched:
-    /// an edit takes effect by itself.
+    /// Manifest files, or directories of .yaml, .yml and .json files. Reloaded on change. Can be repeated.
     #[arg(short = 'f', long = "file", value_name = "FILE_OR_DIR", num_args = 1..)]
     files: Vec<PathBuf>,
 
-    /// Servers of tools as agents list them: JSON with `mcpServers`. They are behind /mcp; programs that it names run here.
-    /// Watched like manifests.
+    /// JSON files that list MCP servers under `mcpServers`.
+    ///
+    /// The servers are served at /mcp, and stdio servers run on this node. The files are reloaded on change.
     #[arg(long, value_name = "FILE", num_args = 1..)]
     mcp_config: Vec<PathBuf>,
 
-    /// Where clients connect [default: 127.0.0.1:1975]. It serves the Gateway of its own port; where none names that, the one
-    /// of the host that a client wants, or else the oldest. Where that leaves a listener out, the ports of all are opened too.
+    /// Address to listen on for client requests [default: 127.0.0.1:1975].
+    ///
+    /// It serves the Gateway with the same port. If there is none, it serves the Gateway that matches the request's
+    /// host, or else the oldest. If this leaves a listener unreachable, all Gateway ports are opened too.
     #[arg(long, value_name = "ADDR")]
     listen: Option<SocketAddr>,
 
-    /// Open the ports that Gateways name in any case, on the IP address of --listen; as without --listen.
+    /// Always open all Gateway ports, on the IP address of --listen. This is the default without --listen.
     #[arg(long)]
     gateway_ports: bool,
 
-    /// Where health, metrics and the admin API are. Off loopback, TOLLGATE_ADMIN_TOKEN must be set.
+    /// Address for health checks, metrics and the admin API. A non-loopback address requires TOLLGATE_ADMIN_TOKEN.
     #[arg(long, value_name = "ADDR", default_value = DEFAULT_ADMIN)]
     pub(crate) admin: SocketAddr,
 
-    /// The token that the admin API asks for, on loopback too.
+    /// Token that the admin API requires, even on loopback.
     #[arg(long, env = "TOLLGATE_ADMIN_TOKEN", hide_env_values = true, value_name = "TOKEN", value_parser = secret)]
     pub(crate) admin_token: Option<String>,
 
-    /// Access log: `stdout`, `off`, or a file to append to.
+    /// Where to write the access log: `stdout`, `off`, or a file to append to.
     #[arg(long, value_name = "SINK", default_value = "stdout")]
     pub(crate) access_log: String,
 
-    /// Where this node keeps what it must not lose: its identity, the log, its journal [default: tollgate in the user's
-    /// data folder].
+    /// Directory for the node's identity, Raft log and journal [default: $XDG_DATA_HOME/tollgate or
+    /// ~/.local/share/tollgate].
     #[arg(long, env = "TOLLGATE_DATA", value_name = "DIR")]
     data: Option<PathBuf>,
 
-    /// Where the other nodes reach this one, TCP and UDP [default: 127.0.0.1:1976, or a free port where that is taken].
+    /// TCP and UDP address for traffic between nodes [default: 127.0.0.1:1976, or a free port if that is in use].
     #[arg(long, value_name = "ADDR")]
     pub(crate) cluster: Option<SocketAddr>,
 
-    /// The address that other nodes are told, if it is not the one of --cluster.
+    /// Address that other nodes use to reach this one [default: the --cluster address].
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) advertise: Option<String>,
 
-    /// Joins the cluster of these nodes; several after one --join, or each with its own. A name may have many addresses: all
-    /// of them are asked, again and again. Without meaning for a node that
-    /// belongs to one already, but that it finds the others there.
+    /// Addresses of nodes in the cluster to join. Can be repeated.
+    ///
+    /// All addresses of a DNS name are tried repeatedly. An existing member uses these addresses only to discover
+    /// peers.
     #[arg(long, value_name = "HOST:PORT", num_args = 1..)]
     pub(crate) join: Vec<String>,
 
-    /// The file with the cluster's join token: the first node wrote it to join-token in its data folder.
+    /// File that contains the join token. The first node writes it to `join-token` in its data directory.
     #[arg(long, value_name = "FILE")]
     pub(crate) join_token_file: Option<PathBuf>,
 
-    /// The cluster's join token, if it is not in a file.
+    /// The join token, as an alternative to --join-token-file.
     #[arg(long, env = "TOLLGATE_JOIN_TOKEN", hide_env_values = true, value_name = "TOKEN", value_parser = secret)]
     pub(crate) join_token: Option<String>,
 
-    /// The Secret with the cluster's join token under the key `token`, in the namespace of this pod or of KUBECONFIG. It has
-    /// to be there, perhaps empty: the founder writes the token into it, all others wait for it.
+    /// Kubernetes Secret that holds the join token under the key `token`.
+    ///
+    /// The Secret must exist in the namespace of this pod or of KUBECONFIG, but may be empty. The --founder node writes
+    /// the token, and the other nodes wait for it.
     #[arg(long, value_name = "SECRET", conflicts_with_all = ["join_token_file", "join_token"], requires = "join")]
     pub(crate) join_secret: Option<String>,
 
-    /// The node of this name founds the cluster, if there is no token in --join-secret and nobody answers at --join.
+    /// Name of the node that bootstraps the cluster if --join-secret has no token and no --join address responds.
     #[arg(long, value_name = "NODE", requires = "join_secret")]
     pub(crate) founder: Option<String>,
 
-    /// How many nodes should vote: 1, 3 or 5 [default: 3 for a new cluster, otherwise as it is].
+    /// Number of Raft voters [default: 3 for a new cluster, otherwise unchanged].
     #[arg(long, value_name = "N", value_parser = ["1", "3", "5"])]
     voters: Option<String>,
 
-    /// Serves and never votes, however few nodes there are: for nodes that come and go with the load.
+    /// Serve traffic but never vote, even if the cluster lacks voters. Use this for autoscaled nodes.
     #[arg(long, requires = "join")]
     pub(crate) learner: bool,
 
-    /// What people call this node [default: the machine's name].
+    /// Name of this node [default: the hostname].
     #[arg(long, value_name = "NAME")]
     node: Option<String>,
 
-    /// The region that it stands in: backends there come first, and voters are spread over regions, …
+    /// Region of this node. Backends in the same region are preferred, and voters are spread across regions.
     #[arg(long, value_name = "REGION", default_value = "")]
     pub(crate) region: String,
 
-    /// … and over the zones of one.
+    /// Availability zone of this node. Within a region, voters are spread across zones.
     #[arg(long, value_name = "ZONE", default_value = "")]
     pub(crate) zone: String,
 
-    /// Its region keeps no quota of its own, however many nodes it has: all of them lease from the cluster's leader.
+    /// Disable regional quota for this node's region: all its nodes lease directly from the cluster leader.
     #[arg(long)]
     pub(crate) no_region_quota: bool,
 
-    /// Whether the resources of Kubernetes are mirrored, from the API server of KUBECONFIG or of the pod [default: on in a
-    /// pod, off elsewhere].
-    #[arg(long, value_name = "WHETHER", num_args = 0..=1, default_missing_value = "on")]
+    /// Read resources from the Kubernetes API server of KUBECONFIG or of the pod [default: on in a pod, otherwise off].
+    #[arg(long, value_name = "MODE", num_args = 0..=1, default_missing_value = "on")]
     kubernetes: Option<Switch>,
 
-    /// GatewayClasses of this controller are served, in Kubernetes; those of others are left alone.
+    /// In Kubernetes, serve only the GatewayClasses with this `controllerName`.
     #[arg(long, value_name = "NAME", default_value = DEFAULT_CONTROLLER)]
     pub(crate) controller_name: String,
 
-    /// The largest request body, in bytes, where no ClientTrafficPolicy says otherwise.
+    /// Maximum size of a request body in bytes, unless a ClientTrafficPolicy overrides it.
     #[arg(long, value_name = "BYTES", default_value_t = 32 * 1024 * 1024)]
     pub(crate) max_body: usize,
 
-    /// Request bodies that are held at once, in bytes; what finds no room is refused with 503. A body is held until its
-    /// answer begins.
+    /// Maximum total size of buffered request bodies in bytes. Requests that do not fit are refused with 503. A body is
+    /// buffered until its response starts.
     #[arg(long, value_name = "BYTES", default_value_t = 512 * 1024 * 1024)]
     pub(crate) body_memory: usize,
 
-    /// A client that sends no request, or takes nothing of its answer, for this long is disconnected.
+    /// Disconnect a client that sends no request or reads no response data for this long. A bare number is in seconds.
     #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = some_seconds)]
     pub(crate) client_timeout: Duration,
 
-    /// Requests that may run at once; more are refused with 503.
+    /// Maximum number of concurrent requests. Further requests are refused with 503.
     #[arg(long, value_name = "N", default_value_t = 16_384, value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) max_running: u64,
 
-    /// How long a request may wait for what its budgets give before it is refused [default: 250ms and ten round trips for
-    /// the cluster's word, 5s for what other requests hold as they run].
+    /// Maximum time that a request waits for budget before it is refused. A bare number is in milliseconds.
+    ///
+    /// By default, a request waits 250ms plus ten round trips for a lease from the cluster, and 5s for budget that
+    /// in-flight requests have reserved.
     #[arg(long, value_name = "DURATION", value_parser = clock::milliseconds)]
     admission_wait: Option<Duration>,
 
-    /// After SIGTERM, running answers get this long to finish.
+    /// Time that in-flight requests get to finish after SIGTERM. A bare number is in seconds.
     #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = clock::seconds)]
     pub(crate) drain_timeout: Duration,
 
@@ -242,7 +249,7 @@ pub(crate) struct Run {
     pub(crate) keeping: Keeping,
 }
 
-/// On or off.
+/// The value of an on/off flag.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Switch {
     On,
@@ -252,19 +259,19 @@ pub(crate) enum Switch {
 /// Arguments of `tollgate validate`.
 #[derive(Debug, Args)]
 pub(crate) struct Validate {
-    /// Manifests: files, or folders of .yaml, .yml and .json files; several after one -f, or each with its own.
+    /// Manifest files, or directories of .yaml, .yml and .json files. Can be repeated.
     #[arg(short = 'f', long = "file", value_name = "FILE_OR_DIR", num_args = 1.., required = true)]
     pub(crate) files: Vec<PathBuf>,
 }
 
-/// Which node is asked.
+/// How to connect to a node's admin API.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Ask {
-    /// The admin API of a node: the address that its own --admin names, or a URL.
+    /// Address or URL of a node's admin API.
     #[arg(long, env = "TOLLGATE_ADMIN", value_name = "ADDR", default_value = DEFAULT_ADMIN)]
     pub(crate) admin: String,
 
-    /// The token that it asks for, where one was set.
+    /// Admin API token, if the node requires one.
     #[arg(long, env = "TOLLGATE_ADMIN_TOKEN", hide_env_values = true, value_name = "TOKEN", value_parser = secret)]
     pub(crate) admin_token: Option<String>,
 }
@@ -272,13 +279,14 @@ pub(crate) struct Ask {
 /// Arguments of `tollgate apply`.
 #[derive(Debug, Args)]
 pub(crate) struct Apply {
-    /// Manifests: files, or folders of .yaml, .yml and .json files. ${VARIABLES} are put in here, from this environment.
+    /// Manifest files, or directories of .yaml, .yml and .json files. ${NAME} is expanded from this command's
+    /// environment.
     #[arg(short = 'f', long = "file", value_name = "FILE_OR_DIR", num_args = 1.., required = true)]
     pub(crate) files: Vec<PathBuf>,
-    /// Only says what would be done.
+    /// Show what would change without changing anything.
     #[arg(long)]
     pub(crate) dry_run: bool,
-    /// Also what came from the files of a node: for when no node has them any more.
+    /// Also replace resources that came from a node's files. Use this when no node has those files any more.
     #[arg(long)]
     pub(crate) take_over: bool,
     #[command(flatten)]
@@ -288,18 +296,18 @@ pub(crate) struct Apply {
 /// Arguments of `tollgate get`.
 #[derive(Debug, Args)]
 pub(crate) struct Get {
-    /// Such as budget, budgets or AIGatewayRoute; all kinds without one.
+    /// Resource kind, such as budget, budgets or AIGatewayRoute [default: all kinds].
     pub(crate) kind: Option<String>,
-    /// NAME or NAMESPACE/NAME; all of the kind without one.
+    /// Resource name, as NAME or NAMESPACE/NAME [default: all resources of the kind].
     pub(crate) name: Option<String>,
-    /// The resource as it was applied, without its secrets.
+    /// Output format. `yaml` and `json` print resources as applied, without secrets [default: a table].
     #[arg(short = 'o', long, value_name = "FORMAT")]
     pub(crate) output: Option<Output>,
     #[command(flatten)]
     pub(crate) ask: Ask,
 }
 
-/// How resources are printed.
+/// The output format of `tollgate get`.
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
 pub(crate) enum Output {
     Yaml,
@@ -310,15 +318,15 @@ pub(crate) enum Output {
 /// Arguments of `tollgate delete`.
 #[derive(Debug, Args)]
 pub(crate) struct Delete {
-    /// Such as budget or AIGatewayRoute.
+    /// Resource kind, such as budget or AIGatewayRoute.
     #[arg(requires = "name", required_unless_present = "files", conflicts_with = "files")]
     kind: Option<String>,
-    /// NAME or NAMESPACE/NAME.
+    /// Resource name, as NAME or NAMESPACE/NAME.
     name: Option<String>,
-    /// The resources of these manifests.
+    /// Delete the resources defined in these manifest files or directories.
     #[arg(short = 'f', long = "file", value_name = "FILE_OR_DIR", num_args = 1..)]
     pub(crate) files: Vec<PathBuf>,
-    /// Also what came from the files of a node: for when no node has them any more.
+    /// Also delete resources that came from a node's files. Use this when no node has those files any more.
     #[arg(long)]
     pub(crate) take_over: bool,
     #[command(flatten)]
@@ -326,18 +334,18 @@ pub(crate) struct Delete {
 }
 
 impl Delete {
-    /// The kind and the name, where no files are given.
+    /// Returns the kind and name, which are set unless files are given.
     pub(crate) fn named(&self) -> Option<(&str, &str)> {
         Some((self.kind.as_deref()?, self.name.as_deref()?))
     }
 }
 
-/// Arguments of commands that print data.
+/// Arguments shared by commands that print an admin API response.
 #[derive(Debug, Args)]
 pub(crate) struct Look {
     #[command(flatten)]
     pub(crate) ask: Ask,
-    /// Prints what the admin API answers.
+    /// Print the admin API's JSON response.
     #[arg(long)]
     pub(crate) json: bool,
 }
@@ -347,55 +355,55 @@ pub(crate) struct Look {
 pub(crate) struct Top {
     #[command(flatten)]
     pub(crate) ask: Ask,
-    /// Between two looks.
+    /// Refresh interval. A bare number is in seconds.
     #[arg(long, value_name = "DURATION", default_value = "1s", value_parser = clock::seconds)]
     pub(crate) interval: Duration,
-    /// Looks for one interval, prints what was seen, and ends.
+    /// Measure for one interval, print the result and exit.
     #[arg(long)]
     pub(crate) once: bool,
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum BudgetCommand {
-    /// All budgets.
+    /// List all budgets and their balances.
     List(Look),
-    /// Whether the scarcest buckets last to the end of their windows.
+    /// Forecast whether the buckets closest to exhaustion will last until their windows end.
     Forecast(Look),
-    /// One budget with its buckets.
+    /// Show a budget and its buckets.
     Show {
-        /// Its name, as the list has it.
+        /// Budget name, as shown by `budget list`.
         name: String,
         #[command(flatten)]
         look: Look,
     },
-    /// Gives more of a budget, for its present window only.
+    /// Top up a budget for its current window only.
     Give {
         #[command(flatten)]
         entry: Entry,
-        /// How much, as in manifests: 50k, or "25.00 USD".
+        /// Amount to add, written as in manifests: 50k or "25.00 USD".
         amount: String,
     },
-    /// Has a budget begin anew: what was spent in its present window is given again.
+    /// Reset a budget: credit back what was spent in its current window.
     Reset(Entry),
-    /// What operators gave, when and why.
+    /// List top-ups and resets, with their time and reason.
     Log(Look),
 }
 
-/// What an operator does to a budget, and why.
+/// Arguments shared by `tollgate budget give` and `tollgate budget reset`.
 #[derive(Debug, Args)]
 pub(crate) struct Entry {
-    /// Its name, as the list has it.
+    /// Budget name, as shown by `budget list`.
     pub(crate) name: String,
-    /// One bucket of a divided budget: alice, or user=alice.
-    #[arg(long = "for", value_name = "WHOM")]
+    /// The bucket to adjust, for a budget with `per`: alice or user=alice.
+    #[arg(long = "for", value_name = "BUCKET")]
     pub(crate) whom: Option<String>,
-    /// Why: it stands in the log.
+    /// Reason to record in the log.
     #[arg(long)]
     pub(crate) reason: String,
-    /// Who does it.
+    /// Operator name to record in the log.
     #[arg(long, value_name = "NAME", env = "USER", default_value = "somebody")]
     pub(crate) by: String,
-    /// The same id is entered once, however often it is said [default: a random one].
+    /// Idempotency key: repeating the command with the same ID has no further effect [default: random].
     #[arg(long)]
     pub(crate) id: Option<String>,
     #[command(flatten)]
@@ -404,27 +412,28 @@ pub(crate) struct Entry {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum NodeCommand {
-    /// All nodes.
+    /// List all nodes.
     List(Look),
-    /// The node that is asked finishes its requests, gives back its leases and its vote, and stops for good.
+    /// Permanently remove the node at --admin. It finishes its requests, returns its leases, gives up its vote and
+    /// exits.
     Leave(Ask),
-    /// Lets a node vote, instead of one that nobody named so if there are as many voters as are wanted. It stays so.
+    /// Make a node a permanent voter. If there are already enough voters, it replaces one that was not promoted.
     Promote {
-        /// Its name or its id.
+        /// Node name or ID.
         node: String,
         #[command(flatten)]
         ask: Ask,
     },
-    /// A node that is gone never comes back: what it held counts as spent.
+    /// Remove a node that is permanently lost. Its leases count as spent.
     Forget {
-        /// Its name or its id.
+        /// Node name or ID.
         node: String,
         #[command(flatten)]
         ask: Ask,
     },
-    /// The majority is gone for good: tells what is lost, and makes a new majority of the nodes that are left.
+    /// Recover from permanent quorum loss: report what is lost, and form a new quorum from the surviving nodes.
     Recover {
-        /// The nodes that don't answer are stopped and never come back. Without it nothing is changed.
+        /// Confirm that the unreachable nodes are stopped and will never return. Without this flag, nothing changes.
         #[arg(long)]
         confirm: bool,
         #[command(flatten)]
@@ -434,11 +443,11 @@ pub(crate) enum NodeCommand {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum RegionCommand {
-    /// Lists them: nodes, distance, what each holds, and how long it could go on alone.
+    /// List regions with their nodes, round-trip time, leases, and how long each could serve alone.
     List(Look),
-    /// Frees what is withheld for a region whose quota was lost. What it spent and never reported can then be spent again.
+    /// Release the budget withheld for a region whose quota was lost. Its unreported usage can then be spent again.
     Release {
-        /// Its name.
+        /// Region name.
         region: String,
         #[command(flatten)]
         ask: Ask,
@@ -447,15 +456,15 @@ pub(crate) enum RegionCommand {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum RotateCommand {
-    /// Makes another join token and prints it; the one before lets nobody in any more. Nodes that are in stay in.
+    /// Create and print a new join token, and invalidate the old one. Existing members are not affected.
     JoinToken {
-        /// It lets nodes in for so many hours only.
+        /// Expire the new token after this many hours [default: never].
         #[arg(long, value_name = "HOURS", value_parser = clap::value_parser!(u32).range(1..))]
         valid_hours: Option<u32>,
         #[command(flatten)]
         ask: Ask,
     },
-    /// Makes another key for gossip; nodes understand each other all the while.
+    /// Replace the gossip encryption key without interrupting communication between nodes.
     GossipKey(Ask),
 }
 
@@ -464,7 +473,7 @@ pub(crate) enum RotateCommand {
 pub(crate) struct RefusalsLook {
     #[command(flatten)]
     pub(crate) look: Look,
-    /// Only of this consumer, as namespace/name or its name alone.
+    /// Show only this consumer, given as NAME or NAMESPACE/NAME.
     #[arg(long, value_name = "NAME")]
     pub(crate) consumer: Option<String>,
 }

@@ -1,5 +1,5 @@
-//! What nodes tell each other of upstreams: a breaker that opens here is doubted there within two rounds of gossip, and what was
-//! said is taken back when it closes.
+//! Shares circuit breaker state through gossip. When a breaker opens, other nodes mark the upstream as suspect within
+//! two gossip rounds. The report is withdrawn when the breaker closes.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError};
@@ -13,13 +13,13 @@ use tollgate_upstream::Breakers;
 
 use crate::request::gateway::Gateway;
 
-/// Between two looks at the breakers.
+/// Interval between polls of the breakers.
 const LOOK: Duration = Duration::from_millis(100);
 
 /// Separates an address from a model in a gossiped name.
 const MODEL: &str = " model ";
 
-/// Goes on for as long as the node runs.
+/// Publishes this node's open breakers and applies the reports of other nodes. Never returns.
 pub(crate) async fn share(gateway: Arc<Gateway>, breakers: Breakers) {
     let gossip = gateway.member.node.gossip();
     let mut verdicts = gossip.unhealthy();
@@ -32,7 +32,7 @@ pub(crate) async fn share(gateway: Arc<Gateway>, breakers: Breakers) {
         for word in said.look(&breakers, now_ms) {
             match word {
                 Word::Fails { name, for_ms } => {
-                    tracing::info!(upstream = %name, "its breaker opened; other nodes are told");
+                    tracing::info!(upstream = %name, "circuit breaker opened, notifying other nodes");
                     gossip.say_unhealthy(&name, SystemTime::now() + Duration::from_millis(for_ms));
                 }
                 Word::Works { name } => gossip.say_healthy(&name),
@@ -42,13 +42,13 @@ pub(crate) async fn share(gateway: Arc<Gateway>, breakers: Breakers) {
     }
 }
 
-/// What others know from this node.
+/// The open breakers that this node has reported to its peers.
 #[derive(Debug, Default)]
 struct Said {
     until_ms: BTreeMap<String, u64>,
 }
 
-/// What they are to be told.
+/// A change in an upstream's health, to be gossiped.
 #[derive(Debug, PartialEq, Eq)]
 enum Word {
     Fails { name: String, for_ms: u64 },
@@ -56,7 +56,7 @@ enum Word {
 }
 
 impl Said {
-    /// What has changed since the last look.
+    /// Returns the changes since the previous call.
     fn look(&mut self, breakers: &Breakers, now_ms: u64) -> Vec<Word> {
         let breakers = open_breakers(breakers);
         let open = |name: &str| breakers.contains_key(name);
@@ -78,7 +78,7 @@ impl Said {
     }
 }
 
-/// Until when each breaker is open, by the name under which it is gossiped.
+/// Returns the expiry of each open breaker, keyed by its gossiped name.
 fn open_breakers(breakers: &Breakers) -> BTreeMap<String, u64> {
     let mut open = BTreeMap::new();
     for (name, breaker) in &*breakers.lock().unwrap_or_else(PoisonError::into_inner) {
@@ -90,7 +90,7 @@ fn open_breakers(breakers: &Breakers) -> BTreeMap<String, u64> {
     open
 }
 
-/// News are believed once: a success of our own, which comes later, counts more.
+/// Applies peers' reports only when they change, so that a later local success overrides them.
 fn hear(verdicts: &mut watch::Receiver<Verdicts>, breakers: &Breakers, now_ms: u64) {
     if !verdicts.has_changed().unwrap_or(false) {
         return;

@@ -1,4 +1,4 @@
-//! What a change of resources comes to for the audit log: the fields that differ, as the admin API would show them.
+//! Builds audit log entries for resource changes. Each entry lists the changed fields as the admin API shows them.
 
 use std::collections::BTreeSet;
 
@@ -10,13 +10,13 @@ use tollgate_crds::Written;
 use super::entry::{Holdings, name_of};
 use super::plan::Change;
 
-/// Of a larger change the rest is counted, so that one import does not push out the log.
+/// Max entries for one write. Further changes are only counted, so that one large import cannot fill the log.
 const MOST_AT_ONCE: usize = 1_000;
-/// Controllers change these all day.
+/// Kinds that are not audited, because controllers change them constantly.
 const NOT_BY_PEOPLE: [&str; 3] = ["EndpointSlice", "Endpoints", "Pod"];
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
-/// One entry for each resource that says something else than before.
+/// Returns one entry for each resource whose content changed.
 pub(super) fn of(holdings: &Holdings, changes: &[Change], by: &str) -> Vec<Audited> {
     let at = clock::stamp();
     let entry = |action: &str, resource, detail| {
@@ -24,7 +24,7 @@ pub(super) fn of(holdings: &Holdings, changes: &[Change], by: &str) -> Vec<Audit
     };
     let mut changes: Vec<&Change> =
         changes.iter().filter(|change| !NOT_BY_PEOPLE.contains(&&*change.key.kind)).collect();
-    changes.sort_by_key(|change| change.key.kind != "Budget"); // So that budgets are not among the rest.
+    changes.sort_by_key(|change| change.key.kind != "Budget"); // Budgets first, so that they are listed.
     let mut changes = changes.into_iter();
     let described = changes.by_ref().filter_map(|change| {
         let before = holdings.get(&change.key).map(|held| &held.entry.written);
@@ -59,11 +59,11 @@ fn difference(before: Option<&Written>, after: Option<&Written>) -> Option<(&'st
         None => Some(("created", fields.join("; "))),
         Some(_) if !fields.is_empty() => Some(("changed", fields.join("; "))),
         Some(before) => (loaded(before) != loaded(after))
-            .then(|| ("changed", "a secret, or a variable's value".to_owned())),
+            .then(|| ("changed", "a secret or the value of a variable".to_owned())),
     }
 }
 
-/// Without what names it, and what an API server adds.
+/// Removes the fields that identify the resource and those that the Kubernetes API server adds.
 fn content(mut object: Value) -> Value {
     if let Some(fields) = object.as_object_mut() {
         fields.retain(|name, _| !["apiVersion", "kind", "status"].contains(&name.as_str()));
@@ -86,7 +86,7 @@ fn compare(path: &str, (old, new): (&Value, &Value), fields: &mut Vec<String>) {
     for at in 0..[old, new].into_iter().filter_map(Value::as_array).map(Vec::len).max().unwrap_or(0) {
         compare(&format!("{path}[{at}]"), (&old[at], &new[at]), fields);
     }
-    // The log is not sealed and outlives the resource: it has no hash of a key, and no value of a header.
+    // The audit log is unencrypted and outlives the resource, so it must not contain key hashes or header values.
     let is_hidden = matches!(path.rsplit('.').next(), Some("hash" | "inline"))
         || (path.ends_with("].value") && !path.contains("matches"));
     let text = |value: &Value| match value {
@@ -113,7 +113,7 @@ mod tests {
         let comment = "kind: Consumer\nmetadata: {name: c}\nspec: {} # X";
         for (text, want) in [
             (budget, Some("spec.limit: 1 USD -> 2 USD")),
-            (secret, Some("a secret, or a variable's value")),
+            (secret, Some("a secret or the value of a variable")),
             (comment, None),
         ] {
             let [before, after] = ["1", "2"].map(|value| Written::plain("f", &text.replace('X', value)));

@@ -1,4 +1,4 @@
-//! What the ledger should be told of budgets: the leader keeps them equal to what operators wrote.
+//! Reconciles the ledger's budgets with the configured ones. Only the leader does this.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -15,26 +15,26 @@ use tollgate_ratelimit::{Command, Ledger};
 use super::{Active, Config};
 use crate::member::Member;
 
-/// Boundaries of a calendar that are worked out ahead: a year of days.
+/// Number of calendar window boundaries to precompute: over a year of daily windows.
 const BOUNDARIES: usize = 400;
-/// Between two looks whether something has changed.
+/// Interval between checks for a new configuration revision.
 const LOOK: Duration = Duration::from_millis(200);
-/// Looked at this often all the same: calendars run out.
+/// Budgets are reconciled this often even without a change, because the precomputed boundaries run out.
 const EVEN_IF_QUIET: Duration = Duration::from_mins(1);
-/// One try to be heard.
+/// Timeout for one call to the cluster.
 const TRY: Duration = Duration::from_secs(5);
-/// Commands in one entry.
+/// Max commands in one Raft log entry.
 const MOST_COMMANDS: usize = 1_000;
 
-/// The commands that make the ledger's budgets those that are wanted.
+/// Returns the commands that make the ledger's budgets match `wanted`.
 pub(crate) fn commands(wanted: &[KeptBudget], ledger: &Ledger, now: Timestamp) -> Vec<Command> {
     let now = now.max(ledger.now());
-    // `compile` has told of a time zone that nobody knows.
+    // Skip budgets with an unknown time zone: `compile` has already reported them.
     let wanted = wanted.iter().filter_map(|kept| kept.definition(now, BOUNDARIES).ok());
     ledger.towards(wanted.collect(), now)
 }
 
-/// The same for their reserves. They follow the budgets that they are of.
+/// Returns the commands that update regional reserves. They must be applied after the commands for their budgets.
 fn reserves(wanted: &[KeptBudget], ledger: &Ledger) -> impl Iterator<Item = Command> {
     let differs = |kept: &&KeptBudget| match ledger.budget(&kept.budget.name) {
         Some((id, known)) if let Some(reserved) = ledger.reserved(id) => {
@@ -48,14 +48,14 @@ fn reserves(wanted: &[KeptBudget], ledger: &Ledger) -> impl Iterator<Item = Comm
     wanted.iter().filter(differs).map(command)
 }
 
-/// Tells the ledger, whenever this node leads and something has changed.
+/// Updates the ledger's budgets after each configuration change, while this node is the leader.
 pub(crate) async fn keep(config: Config, member: Arc<Member>) {
     let mut last: Option<(u64, Instant)> = None;
     loop {
         tokio::time::sleep(LOOK).await;
         let active = config.latest();
         if active.revision == 0 || !member.node.leads() {
-            last = None; // Whoever led meanwhile may have known other ones.
+            last = None; // Another leader may change the budgets meanwhile.
             continue;
         }
         let is_known =
@@ -69,12 +69,12 @@ pub(crate) async fn keep(config: Config, member: Arc<Member>) {
 }
 
 async fn tell(active: &Active, member: &Member) -> bool {
-    // A leader that has just begun may not have applied what the one before it did.
+    // A new leader may not have applied all entries of the previous leader yet.
     if let Err(error) = member.node.forward().catch_up(TRY).await {
-        tracing::info!("budgets are looked at again: {error}");
+        tracing::info!("cannot catch up with the cluster, will retry the budget update: {error}");
         return false;
     }
-    // Nor may its configuration be older than the ledger that it is compared with: what it lacks would be taken away.
+    // The configuration must be as recent as the ledger. Otherwise newer budgets would be deleted.
     let Active { snapshot, standing, .. } = active;
     let due = member.node.replica().look(|state| {
         let is_newest = state.resources().revision() == standing.revision && standing.unread.is_empty();
@@ -91,11 +91,11 @@ async fn tell(active: &Active, member: &Member) -> bool {
         match member.node.forward().write(proposal, TRY).await {
             Ok(Written { applied: Applied::Quota(outcomes), .. }) => some.iter().zip(&outcomes).for_each(log),
             Ok(written) => {
-                tracing::error!("budgets were not taken: {:?}", written.applied);
+                tracing::error!("the cluster rejected the budget update: {:?}", written.applied);
                 return false;
             }
             Err(error) => {
-                tracing::info!("budgets are told again: {error}");
+                tracing::info!("budget update failed, will retry: {error}");
                 return false;
             }
         }
@@ -116,9 +116,9 @@ fn log((command, outcome): (&Command, &Outcome)) {
         | Command::Tick => return,
     };
     match outcome {
-        Outcome::Rejected(why) => tracing::error!(budget = name, "the ledger does not take it: {why:?}"),
+        Outcome::Rejected(why) => tracing::error!(budget = name, "the ledger rejected the budget: {why:?}"),
         Outcome::Done | Outcome::BudgetSet { .. } | Outcome::SessionOpened { .. } | Outcome::Answers(_) => {
-            tracing::info!(budget = name, "told to the ledger");
+            tracing::info!(budget = name, "budget updated in the ledger");
         }
     }
 }

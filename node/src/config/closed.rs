@@ -1,15 +1,15 @@
-//! A gateway that asks for keys does not stop to do so by a mistake.
+//! Keeps authentication from being disabled by accident.
 //!
-//! Callers need a key where a `Consumer` was written, even a faulty one (`ConsumerTable::is_open`). So a Consumer without keys
-//! keeps the gateway closed, and one is put in the store where nobody can tell any more who may call:
+//! Clients need an API key if any `Consumer` exists, even an invalid one (`ConsumerTable::allows_anonymous`). A
+//! Consumer without keys therefore keeps authentication enabled, and serves as a placeholder:
 //!
-//! | what happened | who may call |
+//! | Event | Allowed clients |
 //! | --- | --- |
-//! | the last Consumer was taken away | nobody: [`NOBODY`] stays until it is deleted, and then everybody may |
-//! | a file can't be read, and nothing of it is known | who has a key, until it can be read |
-//! | a file is empty that had Consumers | who could before: deleting the file takes them away |
+//! | The last Consumer was deleted | None. The placeholder `nobody` is added; deleting it allows all clients |
+//! | A file that has never loaded is unreadable | Clients with a key, until the file is readable |
+//! | A file that had Consumers is empty | The same as before. Delete the file to remove its Consumers |
 //!
-//! A file that loses its last Consumer has to stand still for longer than others: see [`super::settling`].
+//! A file that loses its last Consumer must also stay unchanged for longer before it is loaded: see `debounce`.
 
 use tollgate_cluster::state::resources::{Expected, ResourceKey};
 use tollgate_crds::Loaded;
@@ -17,20 +17,19 @@ use tollgate_crds::Loaded;
 use super::entry::{Entry, Holdings, Source, key_of};
 use super::plan::Change;
 
-/// The kind that says who may call.
+/// The kind that enables authentication.
 pub(super) const CONSUMER: &str = "Consumer";
-/// The Consumer without keys that stays when the last one was taken away.
+/// Name of the keyless Consumer that is added when the last Consumer is deleted.
 pub(crate) const NOBODY: &str = "nobody";
 
-/// A Consumer without keys.
 pub(super) fn without_keys(file: &str, name: &str) -> Loaded {
     let text = format!(
         "{{apiVersion: tollgate.dev/v1alpha1, kind: {CONSUMER}, metadata: {{name: {name}}}, spec: {{}}}}"
     );
-    tollgate_crds::parse_as_is(file, &text).0.pop().expect("a Consumer needs nothing but a name")
+    tollgate_crds::parse_as_is(file, &text).0.pop().expect("a Consumer requires only a name")
 }
 
-/// What has to be written along with these changes, so that they do not open the gateway.
+/// Returns a change that adds the placeholder Consumer, if `changes` would otherwise disable authentication.
 pub(super) fn stays_closed(before: &Holdings, changes: &[Change]) -> Option<Change> {
     let is_taken = |change: &Change| change.key.kind == CONSUMER && change.entry.is_none();
     if !changes.iter().any(is_taken) || changes.iter().any(|one| is_taken(one) && one.key.name == NOBODY) {

@@ -1,4 +1,4 @@
-//! From what somebody asks the admin API for to what has to change in the store: all of it or nothing. Pure.
+//! Turns an admin API request into an atomic set of store changes. This module does no I/O.
 
 use std::collections::{BTreeMap, BTreeSet, btree_map};
 use std::sync::Arc;
@@ -11,22 +11,22 @@ use super::implied::{copies, idle, is_copy};
 use super::plan::{Change, expected, taken};
 use super::revision::{Known, rejected, revise};
 
-/// What was asked for.
+/// The resources of an apply request.
 pub(crate) struct Asked {
     pub(crate) loaded: Vec<Loaded>,
-    /// From reading it.
+    /// Problems found while parsing the request.
     pub(crate) problems: Vec<Problem>,
-    /// Seconds since 1970.
+    /// Time of the request, in Unix seconds.
     pub(crate) at_s: u64,
     pub(crate) reach: Reach,
 }
 
-/// Whose resources may be changed.
+/// Which existing resources a request may modify.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reach {
-    /// Those that came over the admin API.
+    /// Only resources created through the admin API.
     Own,
-    /// Those of files, too: for when no node has the files any more.
+    /// Also resources that came from files (`--take-over`), for when no node has those files any more.
     Files,
 }
 
@@ -39,27 +39,27 @@ impl Reach {
         }
     }
 
-    /// What may be done about one that is out of reach.
+    /// Returns the hint to append to the error for a resource that is out of scope.
     fn hint(held: &Held) -> &'static str {
         if held.entry.source == Source::Files {
-            "; --take-over makes it yours, once no node has the file"
+            "; if no node has the file any more, use --take-over"
         } else {
             ""
         }
     }
 }
 
-/// What can be done.
+/// The result of a valid request.
 #[derive(Debug, Default)]
 pub(crate) struct Edits {
     pub(crate) changes: Vec<Change>,
-    /// What becomes of each, by the names that problems use.
+    /// The action for each resource, keyed by its name as in `Problem::resource`.
     pub(crate) done: BTreeMap<String, Done>,
-    /// What is understood and not honoured.
+    /// Fields that are recognized but have no effect.
     pub(crate) warnings: Vec<Problem>,
 }
 
-/// What becomes of a resource.
+/// The effect of a request on one resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Done {
     Created,
@@ -68,7 +68,7 @@ pub(crate) enum Done {
     Deleted,
 }
 
-/// Puts resources there. Err: nothing is to be done, and why.
+/// Computes the changes that create or update the requested resources. Fails if any resource is rejected.
 pub(crate) fn apply(holdings: &Holdings, asked: Asked, known: Known<'_>) -> Result<Edits, Vec<Problem>> {
     let Asked { loaded, mut problems, at_s, reach } = asked;
     let mut edits = Edits::default();
@@ -81,7 +81,7 @@ pub(crate) fn apply(holdings: &Holdings, asked: Asked, known: Known<'_>) -> Resu
         let free = match edits.done.entry(name) {
             btree_map::Entry::Vacant(free) => free,
             btree_map::Entry::Occupied(_) => {
-                problems.push(one.problem("metadata.name", one.name.to_string(), "each resource once"));
+                problems.push(one.problem("metadata.name", one.name.to_string(), "each resource only once"));
                 continue;
             }
         };
@@ -102,7 +102,7 @@ pub(crate) fn apply(holdings: &Holdings, asked: Asked, known: Known<'_>) -> Resu
         }
     }
     edits.follow_providers(holdings, &mut after, (known.offered, at_s));
-    // What is asked for must be good, and must leave good what is.
+    // The requested resources must be valid, and must not make other resources invalid.
     let names: BTreeSet<&String> = edits.done.keys().collect();
     let before = revise(holdings, known).problems;
     let found = revise(&after, known).problems.into_iter();
@@ -117,7 +117,7 @@ pub(crate) fn apply(holdings: &Holdings, asked: Asked, known: Known<'_>) -> Resu
 }
 
 impl Edits {
-    /// Copies the providers that routes name now, and takes those away that none names any more.
+    /// Adds copies of the environment's providers that routes now reference, and deletes unreferenced copies.
     fn follow_providers(
         &mut self,
         holdings: &Holdings,
@@ -127,7 +127,7 @@ impl Edits {
         for (key, held) in copies(after, offered) {
             let there = holdings.get(&key);
             if there.is_some_and(|there| there.entry.source != Source::Api) {
-                continue; // Whoever reads the files looks after it.
+                continue; // The node that reads the files maintains this copy.
             }
             let entry = Entry { source: Source::Api, written_at_s: at_s, ..held.entry.clone() };
             self.done.insert(name_of(&key), if there.is_some() { Done::Changed } else { Done::Created });
@@ -145,7 +145,7 @@ impl Edits {
     }
 }
 
-/// Takes resources away. What refers to them says so from then on.
+/// Computes the changes that delete `keys`. Resources that still reference them report a problem afterwards.
 pub(crate) fn delete(holdings: &Holdings, keys: &[ResourceKey], reach: Reach) -> Result<Edits, Vec<Problem>> {
     let (mut edits, mut problems) = (Edits::default(), Vec::new());
     for key in keys {
@@ -161,7 +161,7 @@ pub(crate) fn delete(holdings: &Holdings, keys: &[ResourceKey], reach: Reach) ->
             None => problems.push(problem("a resource that exists".to_owned())),
             Some(held) if !reach.covers(held) => {
                 let Entry { source, written, .. } = &held.entry;
-                let what = "a resource from api: this one is to be taken away where it came from";
+                let what = "a resource created through the admin API: delete this one at its source";
                 let place = format!("{source} ({}:{})", written.file, written.line);
                 problems.push(problem(format!("{what}, {place}{}", Reach::hint(held))));
             }
@@ -258,7 +258,7 @@ mod tests {
             // asked for                                      a word of the problem
             (secret("n", "x") + &policy("absent"),            "absent"),            // it refers to nobody
             (secret("n", "x") + "---\nkind: [",               "expected YAML"),     // it can't be read
-            (secret("n", "x") + &secret("n", "y"),            "each resource once"),
+            (secret("n", "x") + &secret("n", "y"),            "each resource only once"),
             (secret("n", "x") + &secret("f", "y"),            "one from files (a.yaml:1)"), // it is not ours
             (secret("k", ""),                                 "is empty"),          // what is there needs it
         ];
@@ -289,7 +289,7 @@ mod tests {
         let entry = Entry { source: Source::Files, ..holdings[&key].entry.clone() };
         holdings.insert(key.clone(), Arc::new(Held::read(6, entry)));
         let problems = delete(&holdings, std::slice::from_ref(&key), Reach::Own).unwrap_err();
-        assert!(problems[0].to_string().contains("where it came from, files (api:1)"), "{problems:?}");
+        assert!(problems[0].to_string().contains("at its source, files (api:1)"), "{problems:?}");
 
         // Nobody has the file any more.
         let taken = Asked { reach: Reach::Files, ..asked(&secret("k", "sk-1")) };

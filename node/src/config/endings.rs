@@ -1,4 +1,4 @@
-//! Keys of Consumers and certificates of listeners that end soon: told before callers are turned away.
+//! Finds API keys and listener certificates that expire soon, to warn before clients are rejected.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -10,18 +10,17 @@ use yasna::tags::TAG_UTCTIME;
 
 use super::Config;
 
-/// Whoever renews certificates does so earlier: cert-manager 30 days before the end, certbot too.
+/// Warn 14 days before expiry. cert-manager and certbot normally renew 30 days before.
 const SOON_S: i64 = 14 * 24 * 3_600;
-/// Between two looks.
 const LOOK: Duration = Duration::from_secs(10);
-/// Lines of a single look: the rest is in `/v1/status`.
+/// Max warnings logged per check. `/v1/status` lists all of them.
 const MOST_TOLD: usize = 20;
 
-/// Something that is valid until a moment.
+/// An API key or certificate, and when it expires.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Ending {
     at_s: i64,
-    /// `key default/alice/laptop`.
+    /// For example, `key default/alice/laptop`.
     what: String,
 }
 
@@ -35,12 +34,12 @@ impl Ending {
     }
 }
 
-/// What ends soon, the first first.
+/// Returns the keys and certificates that expire soon, earliest first.
 pub(crate) fn soon(snapshot: &Snapshot) -> Vec<Ending> {
     soon_at(snapshot, Timestamp::now().as_second())
 }
 
-/// Certificates that have ended are still shown to clients, and so they are told of.
+/// Expired certificates are included, because listeners still present them to clients.
 fn soon_at(snapshot: &Snapshot, now_s: i64) -> Vec<Ending> {
     let keys = snapshot.quota.consumers.keys().filter_map(|holder| {
         let at_s = i64::try_from(holder.not_after_s?).ok()?;
@@ -57,15 +56,15 @@ fn soon_at(snapshot: &Snapshot, now_s: i64) -> Vec<Ending> {
     soon.collect::<BTreeSet<_>>().into_iter().collect()
 }
 
-/// The end of a certificate's validity (RFC 5280, 4.1), in seconds since 1970.
+/// Returns a certificate's `notAfter` (RFC 5280, section 4.1) in Unix seconds.
 fn last_second(der: &[u8]) -> Option<i64> {
     let mut end = None;
-    // What comes after the validity is left unread, which is an error to the reader, and none here.
+    // The parser fails because the fields after `validity` are not read. That error is expected.
     let _the_rest = yasna::parse_der(der, |reader| {
         reader.read_sequence(|certificate| {
             certificate.next().read_sequence(|signed| {
                 if signed.next().lookahead_tag()?.tag_class == yasna::TagClass::ContextSpecific {
-                    signed.next().read_der()?; // the version, which version 1 leaves out
+                    signed.next().read_der()?; // `version`, absent in v1 certificates
                 }
                 for _serial_algorithm_issuer in 0..3 {
                     signed.next().read_der()?;
@@ -86,13 +85,13 @@ fn last_second(der: &[u8]) -> Option<i64> {
     end
 }
 
-/// Tells the log of each ending once.
+/// Logs one warning for each key or certificate that expires soon.
 pub(crate) async fn tell(config: Config) {
     let mut told = BTreeSet::new();
     loop {
         let soon = soon(&config.latest().snapshot);
         for ending in soon.iter().filter(|ending| !told.contains(*ending)).take(MOST_TOLD) {
-            tracing::warn!(ends = ending.at(), "the {} ends soon or has ended", ending.what);
+            tracing::warn!(ends = ending.at(), "the {} expires soon or has expired", ending.what);
         }
         told = soon.into_iter().collect();
         tokio::time::sleep(LOOK).await;

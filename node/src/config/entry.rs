@@ -1,5 +1,6 @@
-//! A resource as it lies in the store: who put it there, as it was written, and the last good version where that is another
-//! one. What may be secret is sealed under its own name.
+//! The stored form of a resource: its source, its text and, if that is invalid, its last valid version.
+//!
+//! Entries that may contain secrets are encrypted, and the ciphertext is bound to the resource's key.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -14,43 +15,43 @@ use tollgate_crds::{Loaded, Problem, Severity, Written};
 
 use super::closed::CONSUMER;
 
-/// Raised when older programs could not read what is written.
+/// Version of the entry format. Increment it when older releases could not read new entries.
 const FORMAT: u32 = 1;
-/// What sealing adds, and some.
+/// Upper bound on the bytes that encryption adds.
 const SEAL_BYTES: usize = 64;
-/// The longest entry.
+/// Max size of an encoded entry.
 pub(crate) const MOST_ENTRY_BYTES: usize = MOST_MANIFEST_BYTES - SEAL_BYTES;
 
-/// Who put a resource there. Nobody changes what another one did.
+/// The origin of a resource. One source cannot overwrite the resources of another.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Source {
-    /// The files of a node.
+    /// A node's configuration files.
     Files,
     /// The admin API.
     Api,
-    /// An API server.
+    /// The Kubernetes API server.
     Kubernetes(Origin),
-    /// The environment of this node. Never in the store.
+    /// This node's environment variables. Never used for stored entries.
     Environment,
 }
 
-/// Which object of an API server it was.
+/// Identifies one version of a Kubernetes object.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Origin {
     pub(crate) uid: String,
-    /// Grows with every change to the object, unless the API server's own store was set back.
+    /// Increases with every change to the object, unless the API server's storage was rolled back.
     pub(crate) resource_version: u64,
 }
 
-/// One resource.
+/// A resource as it is serialized in the store.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Entry {
     pub(crate) source: Source,
-    /// Seconds since 1970.
+    /// In Unix seconds.
     pub(crate) written_at_s: u64,
     pub(crate) written: Written,
-    /// Serves while what is written does not.
+    /// The last valid version, which stays active while `written` is invalid.
     pub(crate) good: Option<Written>,
 }
 
@@ -61,25 +62,25 @@ struct Versioned<E> {
     entry: E,
 }
 
-/// An entry that was read.
+/// An entry together with its parsed versions.
 #[derive(Debug)]
 pub(crate) struct Held {
-    /// Of the store; 0 for what is in none.
+    /// The entry's revision in the store, or 0 if it is not stored.
     pub(crate) revision: u64,
     pub(crate) entry: Entry,
     pub(crate) written: Option<Arc<Loaded>>,
     pub(crate) good: Option<Arc<Loaded>>,
-    /// What is wrong with it, whatever else there is.
+    /// Problems of this resource alone, independent of other resources.
     pub(crate) problems: Vec<Problem>,
 }
 
-/// All of them.
+/// Resources by key.
 pub(crate) type Holdings = BTreeMap<ResourceKey, Arc<Held>>;
 
 impl Entry {
-    /// The bytes of an entry that is not sealed.
+    /// Serializes the entry without encryption.
     pub(crate) fn encode(&self) -> Vec<u8> {
-        serde_json::to_vec(&Versioned { format: FORMAT, entry: self }).expect("texts and numbers are JSON")
+        serde_json::to_vec(&Versioned { format: FORMAT, entry: self }).expect("strings and numbers serialize to JSON")
     }
 
     fn decode(bytes: &[u8]) -> Result<Self, String> {
@@ -87,18 +88,18 @@ impl Entry {
         struct Head {
             format: u32,
         }
-        let broken =
-            |error: serde_json::Error| format!("expected a resource as this program keeps it: {error}");
+        // The errors become `Problem::expected`, which is printed after the word "expected".
+        let broken = |error: serde_json::Error| format!("a stored resource that can be decoded: {error}");
         let Head { format } = serde_json::from_slice(bytes).map_err(broken)?;
         if format > FORMAT {
-            return Err(format!("written in format {format}, this program knows {FORMAT}: run a newer one"));
+            return Err(format!("format {FORMAT} or older, got format {format}: upgrade this node"));
         }
         serde_json::from_slice(bytes).map(|Versioned { entry, .. }| entry).map_err(broken)
     }
 
     fn may_be_secret(&self, key: &ResourceKey) -> bool {
         let versions = [Some(&self.written), self.good.as_ref()];
-        // In a Consumer a key may stand where its hash belongs.
+        // A Consumer may contain a plaintext key instead of its hash.
         let is_secret = key.kind == "Secret" || key.kind == CONSUMER;
         is_secret || versions.into_iter().flatten().any(Written::has_variables)
     }
@@ -111,13 +112,13 @@ impl Held {
         Self { revision, written: written.map(Arc::new), good, problems, entry }
     }
 
-    /// One that was just read, and has no version before it.
+    /// Wraps a newly parsed resource that has no previous version.
     pub(crate) fn new(loaded: Loaded, problems: Vec<Problem>, (source, written_at_s): (Source, u64)) -> Self {
         let entry = Entry { source, written_at_s, written: loaded.written().clone(), good: None };
         Self { revision: 0, entry, written: Some(Arc::new(loaded)), good: None, problems }
     }
 
-    /// The same, written there again.
+    /// Returns a copy with a new source and timestamp.
     pub(crate) fn again(&self, (source, written_at_s): (Source, u64)) -> Self {
         Self {
             revision: self.revision,
@@ -128,14 +129,14 @@ impl Held {
         }
     }
 
-    /// Whether it passes its own checks.
+    /// Whether the resource passes the checks that do not involve other resources.
     pub(crate) fn is_sound(&self) -> bool {
         let rejected = self.problems.iter().any(|problem| problem.severity == Severity::Rejected);
         !rejected && self.written.as_ref().is_some_and(|written| !written.is_rejected())
     }
 }
 
-/// Seals and opens.
+/// Converts entries to and from their stored form, encrypting those that may contain secrets.
 #[derive(Clone)]
 pub(crate) struct Vault {
     pub(crate) secret: ClusterSecret,
@@ -143,7 +144,7 @@ pub(crate) struct Vault {
 }
 
 impl Vault {
-    /// An entry as it goes into the store.
+    /// Encodes an entry for the store.
     pub(crate) fn manifest(&self, key: &ResourceKey, entry: &Entry) -> Manifest {
         let bytes = entry.encode();
         if !entry.may_be_secret(key) {
@@ -153,7 +154,7 @@ impl Vault {
         Manifest::Sealed(Sealed(self.secret.seal_as(self.cluster, Purpose::Resources, named)))
     }
 
-    /// An entry as it came from there, or why it can't be read.
+    /// Decodes a stored entry.
     pub(crate) fn entry(&self, key: &ResourceKey, manifest: &Manifest) -> Result<Entry, String> {
         match manifest {
             Manifest::Plain(bytes) => Entry::decode(bytes),
@@ -165,9 +166,9 @@ impl Vault {
     }
 }
 
-/// The key of a resource in the store.
+/// Returns the store key of a resource.
 pub(crate) fn key_of(loaded: &Loaded) -> ResourceKey {
-    // A policy that lacks even a name guards its namespace all the same.
+    // A policy without a name must still be stored, because it protects its namespace.
     let name = if loaded.name.name.is_empty() { "-" } else { &loaded.name.name };
     ResourceKey {
         group: loaded.group().to_owned(),
@@ -177,7 +178,7 @@ pub(crate) fn key_of(loaded: &Loaded) -> ResourceKey {
     }
 }
 
-/// How problems name a resource.
+/// Formats a key as in `Problem::resource`.
 pub(crate) fn name_of(key: &ResourceKey) -> String {
     let ResourceKey { group: _, kind, namespace, name } = key;
     if namespace.is_empty() { format!("{kind} {name}") } else { format!("{kind} {namespace}/{name}") }

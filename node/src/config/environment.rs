@@ -1,18 +1,19 @@
-//! Routes made from the environment, for a start without a file: the same manifests that a user would write, so that
-//! nothing here works in a way of its own. Keys stay in the environment and are substituted like in any file.
+//! Generates manifests from environment variables, so that a node can start without configuration files.
+//!
+//! They are ordinary manifests and need no special handling. They reference API keys as `${NAME}`, like any file.
 
 use std::fmt::Write as _;
 use std::net::SocketAddr;
 
 use http::Uri;
 
-/// The built-in model.
+/// Name of the built-in demo model.
 pub(crate) const DEMO_MODEL: &str = "tollgate-demo";
 
-/// Answers for a variable; the process's environment, or a test's.
+/// Looks up an environment variable. Tests supply their own values.
 pub(crate) type Lookup<'a> = &'a dyn Fn(&str) -> Option<String>;
 
-/// Which providers the environment names, for the line that a start prints.
+/// The generated manifests, and the names of their providers for the startup log.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Made {
     pub(crate) manifest: String,
@@ -35,7 +36,7 @@ struct Base {
     prefix: String,
 }
 
-/// The manifests for what the environment names, and the demo model at `demo`.
+/// Generates routes and backends for the providers in the environment, and for the demo model served at `demo`.
 pub(crate) fn manifests(variable: Lookup<'_>, demo: SocketAddr) -> Result<Made, String> {
     let openai = openai(variable)?;
     let azure = azure(variable)?;
@@ -56,7 +57,8 @@ pub(crate) fn manifests(variable: Lookup<'_>, demo: SocketAddr) -> Result<Made, 
         &[],
     ));
 
-    // Models go to their makers where these are there; all others to the first of the rest, with the next as fall-back.
+    // Claude and Gemini models go to their vendors, if configured. Other models go to OpenAI, with failover to Azure.
+    // Without those two, they go to the first configured vendor.
     let rest: Vec<&str> = [&openai, &azure].into_iter().flatten().map(|provider| provider.name).collect();
     let makers = [(&anthropic, "claude-.*"), (&gemini, "gemini-.*")];
     for (maker, models) in makers {
@@ -78,14 +80,14 @@ pub(crate) fn manifests(variable: Lookup<'_>, demo: SocketAddr) -> Result<Made, 
     Ok(Made { manifest: text, providers })
 }
 
-/// What other manifests may name without writing it: a Gateway, and each provider whose key is there. What is only half set is
-/// told, and left out.
+/// Generates the default resources: a Gateway, and a backend for each provider whose API key is set. A provider with
+/// missing or invalid variables is logged and skipped.
 pub(crate) fn offered(variable: Lookup<'_>) -> String {
     let mut text = String::from(GATEWAY);
     for provider in [openai(variable), azure(variable), anthropic(variable), gemini(variable)] {
         match provider {
             Ok(provider) => text.extend(provider.iter().map(Provider::manifests)),
-            Err(why) => tracing::warn!("no backend is made of the environment: {why}"),
+            Err(why) => tracing::warn!("cannot create a backend from environment variables: {why}"),
         }
     }
     text
@@ -141,7 +143,7 @@ fn anthropic(variable: Lookup<'_>) -> Result<Option<Provider>, String> {
         return Ok(None);
     }
     let mut base = base(variable, "ANTHROPIC_BASE_URL", "https://api.anthropic.com")?;
-    base.prefix.push_str("/v1"); // Anthropic's base URLs end before the version.
+    base.prefix.push_str("/v1"); // Anthropic's base URLs do not include the version.
     let key = ("AnthropicAPIKey", "anthropicAPIKey", "ANTHROPIC_API_KEY");
     Ok(Some(Provider {
         name: "anthropic",
@@ -153,13 +155,13 @@ fn anthropic(variable: Lookup<'_>) -> Result<Option<Provider>, String> {
     }))
 }
 
-/// Gemini's own API, by an API key, as Google's own clients find it.
+/// The Gemini API, configured by the same variables as Google's SDKs.
 fn gemini(variable: Lookup<'_>) -> Result<Option<Provider>, String> {
     if set(variable, "GEMINI_API_KEY").is_none() {
         return Ok(None);
     }
     let mut base = base(variable, "GOOGLE_GEMINI_BASE_URL", "https://generativelanguage.googleapis.com")?;
-    base.prefix.push_str("/v1beta"); // Google's base URLs end before the version.
+    base.prefix.push_str("/v1beta"); // Google's base URLs do not include the version.
     let key = ("APIKey", "apiKey", "GEMINI_API_KEY");
     Ok(Some(Provider {
         name: "gemini",
@@ -182,7 +184,7 @@ fn base(variable: Lookup<'_>, name: &str, default: &str) -> Result<Base, String>
     let https = match uri.scheme_str() {
         Some("https") => true,
         Some("http") => false,
-        Some(_) | None => return Err(wrong("no such scheme")),
+        Some(_) | None => return Err(wrong("missing or unsupported scheme")),
     };
     let host = uri.host().ok_or_else(|| wrong("no host"))?.trim_matches(['[', ']']).to_owned();
     let port = uri.port_u16().unwrap_or(if https { 443 } else { 80 });
@@ -223,7 +225,7 @@ fn matching(pattern: &str) -> String {
     format!("{{type: RegularExpression, name: x-ai-eg-model, value: \"{pattern}\"}}")
 }
 
-/// The first backend is asked first; the next ones when it fails.
+/// Formats a route rule. `backends` is in failover order.
 fn rule(header: &str, backends: &[&str]) -> String {
     let mut text = format!("  - matches: [{{headers: [{header}]}}]\n    backendRefs:\n");
     for (priority, name) in backends.iter().enumerate() {

@@ -1,4 +1,4 @@
-//! Resource files: what `-f` names, whole folders too, in a stable order.
+//! Reads the files and directories given with `-f`, in a stable order.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -7,27 +7,27 @@ use std::{fs, io};
 
 use super::mcp_servers;
 
-/// A manifest larger than this is a mistake, not a manifest.
+/// A larger file is assumed to be a mistake.
 const LIMIT_BYTES: u64 = 64 * 1024 * 1024;
 
-/// Clocks of file systems are coarse: a file that was written since may be written again within the same tick.
+/// File timestamps are coarse. A file modified more recently than this can change again without a new timestamp.
 const FRESH: Duration = Duration::from_secs(2);
 
-/// One file's text.
+/// A file's contents, or the error from reading it.
 pub(crate) struct File {
     pub(crate) path: PathBuf,
     pub(crate) text: Result<String, String>,
 }
 
-/// Reads every file named by `paths`. A folder stands for the `.yaml`, `.yml` and `.json` files in it, by name.
-/// A path that is not there is an error of that file: the others load. A list of servers of tools is read as what it stands for.
+/// Reads the files in `paths`. A directory expands to its `.yaml`, `.yml` and `.json` files, sorted by name. An
+/// unreadable path does not affect the others. An `mcpServers` file is converted to manifests.
 pub(crate) fn read(paths: &[PathBuf]) -> Vec<File> {
     let stands_for = |text: String| mcp_servers::manifests(&text).unwrap_or(Ok(text));
     let files = read_as_is(paths).into_iter();
     files.map(|File { path, text }| File { path, text: text.and_then(stands_for) }).collect()
 }
 
-/// The same without reading anything into them.
+/// Like `read`, but does not convert `mcpServers` files.
 pub(crate) fn read_as_is(paths: &[PathBuf]) -> Vec<File> {
     let mut files = Vec::new();
     for path in paths {
@@ -42,17 +42,17 @@ pub(crate) fn read_as_is(paths: &[PathBuf]) -> Vec<File> {
     files
 }
 
-/// Seconds since 1970: when the newest of the files was written. None: there is none.
+/// Returns the latest modification time of the files in Unix seconds, or `None` if there are no files.
 pub(crate) fn written_at_s(paths: &[PathBuf]) -> Option<u64> {
     let files = paths.iter().filter_map(|path| expand(path).ok()).flatten();
     let written = files.filter_map(|path| fs::metadata(path).and_then(|file| file.modified()).ok()).max()?;
     Some(written.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs())
 }
 
-/// What a file is without being read: its path, number, length, and when it or its place was last changed.
+/// A file's path, inode, size and ctime, which reveal a change without reading the file.
 pub(crate) type Stamp = (PathBuf, Option<(u64, u64, i64, i64)>);
 
-/// The files as they look from outside. None: one was written a moment ago, and may be again without a sign of it.
+/// Returns the files' fingerprints, or `None` if a file was modified too recently for its fingerprint to be reliable.
 pub(crate) fn stamps(paths: &[PathBuf]) -> Option<Vec<Stamp>> {
     let stamp = |path: PathBuf| {
         let file = fs::metadata(&path).ok();
@@ -91,17 +91,17 @@ fn text(path: &Path) -> io::Result<String> {
         return Err(io::Error::new(io::ErrorKind::InvalidData, message));
     }
     let text = decoded(fs::read(path)?).map_err(|why| io::Error::new(io::ErrorKind::InvalidData, why))?;
-    // Lines of old editors end in this alone; documents would be taken for one.
+    // Old editors end lines with CR only. Convert them, or several YAML documents would be read as one.
     Ok(if text.contains('\n') { text } else { text.replace('\r', "\n") })
 }
 
-/// UTF-8, or UTF-16 as editors and shells of Windows save it. The first character of a manifest is one of ASCII, which tells the two
-/// apart where no mark does.
+/// Decodes UTF-8, or UTF-16 as written by Windows editors and shells. Without a byte order mark, the encoding is
+/// detected from the first character, which is ASCII in any manifest.
 fn decoded(bytes: Vec<u8>) -> Result<String, String> {
     let wide = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
         let units: Vec<u16> = bytes.chunks_exact(2).map(|pair| unit([pair[0], pair[1]])).collect();
         let text = String::from_utf16(&units).ok().filter(|_| bytes.len().is_multiple_of(2));
-        text.ok_or_else(|| "expected text in UTF-8, got UTF-16 that is broken".to_owned())
+        text.ok_or_else(|| "expected UTF-8 text, got invalid UTF-16".to_owned())
     };
     match bytes[..] {
         [0xFF, 0xFE, ref rest @ ..] => wide(rest, u16::from_le_bytes),
@@ -111,7 +111,7 @@ fn decoded(bytes: Vec<u8>) -> Result<String, String> {
         _ => String::from_utf8(bytes).map_err(|error| {
             let good = &error.as_bytes()[..error.utf8_error().valid_up_to()];
             let line = good.split(|byte| *byte == b'\n').count();
-            format!("expected text in UTF-8; line {line} has something else")
+            format!("expected UTF-8 text, got invalid bytes on line {line}")
         }),
     }
 }
@@ -132,7 +132,7 @@ mod tests {
             ([&[0xFE, 0xFF], &big[..]].concat(),            Ok(text),     "the other way round"),
             (little.clone(),                                Ok(text),     "without a mark"),
             (big,                                           Ok(text),     "the same"),
-            (little[..little.len() - 1].to_vec(),           Err("broken"), "half a character"),
+            (little[..little.len() - 1].to_vec(),           Err("invalid UTF-16"), "half a character"),
             (b"a: 1\nb: M\xFCll\n".to_vec(),               Err("line 2"), "Latin-1"),
             (Vec::new(),                                    Ok(""),       "nothing"),
         ];

@@ -1,11 +1,11 @@
-//! How configuration gets from files to the store, and from the store to this node.
+//! Hot reload: copies configuration from files to the store, and from the store to this node.
 //!
 //! ```text
-//!  config-watch: files ─ settle ─ plan ─▶ Store::write ─▶ … every node … ─▶ config: Store::standing ─ revise ─▶ Active
-//!                           └──── Local (what the store can't tell) ───────────▲
+//! config-watch thread: files ─ debounce ─ plan ─▶ Store::write ─▶ (replicated to every node)
+//! config thread:       Store::view and FileStatus ─ revise ─▶ ActiveConfig
 //! ```
 //!
-//! Two threads: while there is no leader to write to, what others wrote before is served all the same.
+//! The threads are separate so that stored changes still take effect while a write waits for a leader.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -26,26 +26,26 @@ use super::watch::{SETTLE, Watcher};
 use super::{Config, files};
 use crate::telemetry::metrics::Gauges;
 
-/// A start waits this long for what was written before, and for the files to be in the store; then it serves what it has.
+/// Max wait at startup for this node's replica to catch up. After that, the node serves what it has.
 const START: Duration = Duration::from_secs(10);
-/// One try to change the store.
+/// Timeout for one call to the cluster.
 const TRY: Duration = Duration::from_secs(5);
-/// Others write, too: so many times it is looked at anew at once.
+/// Max immediate attempts of a write that conflicts with other writers.
 const MOST_CONFLICTS: usize = 5;
-/// After a load. A revoked key waits no longer for it.
+/// Max pause after a reload. This bounds the delay that the pause adds to a key revocation.
 const MOST_PAUSE: Duration = Duration::from_millis(250);
-/// Until it is tried again to know all that was written.
+/// Interval between retries while the published configuration may be incomplete.
 const AGAIN: Duration = Duration::from_secs(1);
 
-/// What this node was given.
+/// This node's local configuration sources.
 pub(crate) struct Given {
-    /// Files and folders.
+    /// Files and directories.
     pub(crate) files: Vec<PathBuf>,
-    /// A manifest that was made at start; empty where the files say what serves.
+    /// Manifests generated from the environment at startup. Empty if routes are defined elsewhere.
     pub(crate) made: String,
 }
 
-/// What following takes.
+/// The inputs needed to start reloading.
 pub(crate) struct Setup {
     pub(crate) given: Given,
     pub(crate) store: Arc<Store>,
@@ -54,14 +54,14 @@ pub(crate) struct Setup {
     pub(crate) upstreams: Upstreams,
 }
 
-/// Follows files and store until it is dropped.
+/// Watches the files and the store until it is dropped.
 pub(crate) struct Follower {
     _files: Option<Watcher>,
     _local: watch::Sender<Local>,
 }
 
 impl Setup {
-    /// Begins; returns when the first revision is in force, or when it took too long. Blocks.
+    /// Starts the threads. Blocks until the first revision is active or the initial load times out.
     pub(crate) fn start(self) -> Result<Follower, String> {
         let Self { given, store, config, gauges, upstreams } = self;
         let Given { files: paths, made: manifest } = given;
@@ -86,8 +86,8 @@ impl Setup {
         std::thread::Builder::new()
             .name("config".to_owned())
             .spawn(move || begin(keeper, source, (&tell, said)))
-            .map_err(|error| format!("no thread for the configuration: {error}"))?;
-        let source = told.recv().map_err(|_| "the configuration's thread ended".to_owned())?;
+            .map_err(|error| format!("cannot start the configuration thread: {error}"))?;
+        let source = told.recv().map_err(|_| "the configuration thread exited".to_owned())?;
         let watcher = (!source.paths.is_empty()).then(|| Watcher::start(source));
         Ok(Follower { _files: watcher, _local: local })
     }
@@ -100,7 +100,7 @@ fn begin(
 ) {
     let store = Arc::clone(&keeper.store);
     if let Err(error) = store.runtime().block_on(store.catch_up(START)) {
-        tracing::warn!("this node could not yet learn what the cluster was told last: {error}");
+        tracing::warn!("cannot fetch the latest configuration from the cluster yet: {error}");
     }
     if !source.paths.is_empty() {
         let texts = source.settled();
@@ -114,12 +114,12 @@ fn begin(
     while wait(&keeper.store, &mut changes, (&mut said, is_known)) {
         let begun = Instant::now();
         is_known = keeper.load(&said.borrow_and_update().clone());
-        // While much is written, others need time, too: what comes meanwhile is loaded at once.
+        // Leave CPU time for other work during a burst of writes. Changes made meanwhile are loaded together.
         std::thread::sleep(begun.elapsed().min(MOST_PAUSE));
     }
 }
 
-/// Until there is something to look at. False: nobody wants to know any more.
+/// Waits for a change or a retry. Returns `false` on shutdown.
 fn wait(
     store: &Arc<Store>,
     resources: &mut watch::Receiver<Changes>,
@@ -137,7 +137,7 @@ fn wait(
     })
 }
 
-/// The files of this node, and what the store knows of them.
+/// Synchronizes this node's files to the store.
 pub(super) struct FileSource {
     paths: Vec<PathBuf>,
     store: Arc<Store>,
@@ -147,18 +147,18 @@ pub(super) struct FileSource {
 }
 
 impl FileSource {
-    /// What to look at.
+    /// The files and directories to watch.
     pub(super) fn paths(&self) -> &[PathBuf] {
         &self.paths
     }
 
-    /// The files as they are now.
+    /// Reads the current contents of the files.
     pub(super) fn read(&self) -> Vec<Text> {
         let files = files::read(&self.paths).into_iter();
         files.map(|file| Text { name: file.path.display().to_string(), text: file.text }).collect()
     }
 
-    /// The files once they stand still: at a start, too, somebody may be writing them.
+    /// Reads the files once they stop changing. They may be half written even at startup.
     fn settled(&self) -> Vec<Text> {
         let mut settling = Settling::default();
         while self.stamps().is_none() {
@@ -171,28 +171,28 @@ impl FileSource {
         self.read()
     }
 
-    /// How they look from outside: see [`files::stamps`].
+    /// See `files::fingerprints`.
     pub(super) fn stamps(&self) -> Option<Vec<files::Stamp>> {
         files::stamps(&self.paths)
     }
 
-    /// What was taken last.
+    /// The contents last passed to `apply`.
     pub(super) fn loaded(&self) -> &[Text] {
         &self.loaded
     }
 
-    /// Whether not all of it is in the store.
+    /// Whether some of the loaded resources are not in the store yet.
     pub(super) fn is_unfinished(&self) -> bool {
         self.is_unfinished
     }
 
-    /// Tries again to put there what was taken last.
+    /// Applies the loaded contents again.
     pub(super) fn take_again(&mut self) {
         let texts = std::mem::take(&mut self.loaded);
         self.take(texts);
     }
 
-    /// Puts what these texts say into the store.
+    /// Updates the store to match `texts`.
     pub(super) fn take(&mut self, texts: Vec<Text>) {
         self.loaded = texts;
         for _ in 0..MOST_CONFLICTS {
@@ -204,7 +204,7 @@ impl FileSource {
             };
             match written {
                 Ok(_) => return self.say(plan, None),
-                Err(Unwritten::Conflict(why)) => tracing::info!("files are compared anew: {why}"),
+                Err(Unwritten::Conflict(why)) => tracing::info!("conflict while storing configuration files, will retry: {why}"),
                 Err(unwritten @ (Unwritten::Refused(_) | Unwritten::Unreachable(_))) => {
                     return self.say(plan, Some(&unwritten));
                 }
@@ -226,12 +226,12 @@ impl FileSource {
     fn say(&mut self, plan: Plan, unwritten: Option<&Unwritten>) {
         let Plan { problems, kept, taken, .. } = plan;
         if let Some(why) = unwritten {
-            tracing::error!("what the files say is not in the store yet: {why}");
+            tracing::error!("cannot store the configuration files, will retry: {why}");
         }
         self.is_unfinished = unwritten.is_some() || taken > 0;
         let is_stored = unwritten.is_none();
         self.local.send_if_modified(|local| {
-            // Who was in the store once, is.
+            // `is_stored` stays true after the first successful write.
             let said = Local { problems, kept, is_stored: is_stored || local.is_stored };
             let is_new = *local != said;
             *local = said;

@@ -1,8 +1,8 @@
-//! What manifests may name without writing it: a Gateway on every address of the node, and the providers whose keys are in its
-//! environment. Whatever is written under such a name counts instead.
+//! Default resources, which manifests can reference without defining them: a Gateway on all of the node's addresses,
+//! and the providers whose API keys are in its environment. A defined resource overrides the default of the same name.
 //!
-//! A node that takes routes which name a provider puts a copy of it into the store, for nodes that lack the key. Those that have
-//! one use their own.
+//! A node that stores a route to such a provider also stores a copy of the provider, for nodes that lack the API key.
+//! Nodes that have a key use their own.
 
 use std::collections::BTreeSet;
 
@@ -11,22 +11,22 @@ use tollgate_cluster::state::resources::ResourceKey;
 
 use super::entry::{Held, Holdings, Source};
 
-/// The namespace of the Gateway and of all that belongs to a provider.
+/// The namespace of all default resources.
 const NAMESPACE: &str = "default";
-/// The Gateway and its class.
+/// Name of the default Gateway and its GatewayClass.
 const GATEWAY: &str = "tollgate";
-/// Kinds that need a Gateway, and may leave it out.
+/// Route kinds that get the default Gateway if none is defined.
 const ROUTES: [&str; 2] = ["AIGatewayRoute", "MCPRoute"];
-/// Where what is made of the environment says that it stands. No file is called so.
+/// The file name recorded for resources generated from the environment. No real file has this name.
 pub(super) const ENVIRONMENT: &str = "<environment>";
 
-/// Whether it is a copy of what a node made of its environment.
+/// Whether the resource was generated from a node's environment.
 pub(super) fn is_copy(held: &Held) -> bool {
     held.entry.written.file == ENVIRONMENT
 }
 
-/// The providers that routes name and nobody wrote. Of each resource its key and its content; objects of an API server lack
-/// nothing, as what they name is there.
+/// Returns the providers that routes reference but no resource defines. Callers omit routes from Kubernetes, which
+/// cannot use default resources.
 pub(super) fn named<'a>(all: impl Iterator<Item = (&'a ResourceKey, &'a Value)>) -> BTreeSet<String> {
     let (mut named, mut written) = (BTreeSet::new(), BTreeSet::new());
     for (key, json) in all {
@@ -41,7 +41,7 @@ pub(super) fn named<'a>(all: impl Iterator<Item = (&'a ResourceKey, &'a Value)>)
     named.difference(&written).cloned().collect()
 }
 
-/// The same of what is in the store.
+/// Like `referenced_providers`, for stored resources. Provider copies do not count as definitions.
 fn named_there(written: &Holdings) -> BTreeSet<String> {
     named(written.iter().filter(|(_, held)| !is_copy(held)).filter_map(|(key, held)| {
         let is_asked = key.kind != "AIGatewayRoute" || is_ours(held);
@@ -50,7 +50,7 @@ fn named_there(written: &Holdings) -> BTreeSet<String> {
     }))
 }
 
-/// With what these resources lack and this node has to offer. None: nothing.
+/// Returns `written` plus the defaults that it needs, or `None` if it needs none.
 pub(super) fn complete(written: &Holdings, offered: &Holdings) -> Option<Holdings> {
     if offered.is_empty() {
         return None;
@@ -80,7 +80,7 @@ pub(super) fn complete(written: &Holdings, offered: &Holdings) -> Option<Holding
     Some(all)
 }
 
-/// The copies that these resources should have in the store, and do not have so.
+/// Returns the provider copies that are missing from the store or differ from this node's.
 pub(super) fn copies(written: &Holdings, offered: &Holdings) -> Holdings {
     let complete = complete(written, offered).unwrap_or_default();
     let is_new = |(key, held): &(&ResourceKey, &std::sync::Arc<Held>)| {
@@ -92,7 +92,7 @@ pub(super) fn copies(written: &Holdings, offered: &Holdings) -> Holdings {
     complete.iter().filter(is_new).map(|(key, held)| (key.clone(), held.clone())).collect()
 }
 
-/// The copies that no route names any more.
+/// Returns the provider copies that no route references any more.
 pub(super) fn idle(written: &Holdings) -> Vec<ResourceKey> {
     let copies: Vec<_> = written.iter().filter(|(_, held)| is_copy(held)).collect();
     if copies.is_empty() {
@@ -106,7 +106,7 @@ fn is_ours(held: &Held) -> bool {
     !matches!(held.entry.source, Source::Kubernetes(_))
 }
 
-/// The provider that a route's backend names, if it may be one that is not written.
+/// Returns the name in a `backendRef`, if it can refer to a default provider.
 fn provider<'a>(route: &ResourceKey, backend: &'a Value) -> Option<&'a str> {
     let namespace = backend["namespace"].as_str().unwrap_or(&route.namespace);
     let is_plain = backend.get("group").is_none() && backend.get("kind").is_none();

@@ -1,4 +1,4 @@
-//! The keeper of the configuration: makes the next revision of what is in the store, publishes it, and says what is wrong.
+//! Compiles the stored resources into the next configuration revision, publishes it and logs its problems.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -16,34 +16,36 @@ use super::store::{Standing, Store};
 use super::{Active, Config, environment, read_files};
 use crate::telemetry::metrics::Gauges;
 
-/// Kinds that say nothing of what serves.
+/// Kinds that do not define model routing, and so do not replace the routes generated from the environment.
 const BESIDE_ROUTES: [&str; 8] =
     ["Consumer", "Budget", "PriceList", "Secret", "ConfigMap", "MCPRoute", "Backend", "BackendTLSPolicy"];
 
-/// What this node's files say that the store can't tell.
+/// The state of this node's files that is not recorded in the store.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Local {
     pub(super) problems: Vec<Problem>,
+    /// Number of stored resources that are kept because their file or definition cannot be read.
     pub(super) kept: usize,
-    /// The store has what they say.
+    /// Whether the files have been written to the store.
     pub(super) is_stored: bool,
 }
 
-/// The only one who publishes.
+/// The only writer of `Config`.
 pub(super) struct Keeper {
     pub(super) store: Arc<Store>,
     pub(super) config: Config,
     pub(super) gauges: Gauges,
     pub(super) upstreams: Upstreams,
-    /// Serves where nobody wrote what does.
+    /// Resources generated from the environment, used while no stored resource defines routing.
     pub(super) made: Holdings,
     pub(super) published: Option<(Arc<Standing>, Local)>,
-    /// What is published lacks a budget that the ledger may take soon.
+    /// The published revision omits a budget that the ledger may accept soon.
     pub(super) waits: bool,
 }
 
 impl Keeper {
-    /// Publishes what serves from now on, if that is anything new. False: something else may have to serve soon.
+    /// Publishes a new revision if anything changed. Returns `false` if the configuration may be incomplete and the
+    /// caller should retry.
     pub(super) fn load(&mut self, local: &Local) -> bool {
         let standing = self.store.standing();
         let is_known = self.store.has_caught_up() && local.is_stored;
@@ -87,12 +89,12 @@ impl Keeper {
         }
         let was_closed = !self.config.latest().snapshot.quota.consumers.is_open();
         if was_closed && snapshot.quota.consumers.is_open() {
-            tracing::warn!("no Consumer is left: from now on everybody may call, without a key");
+            tracing::warn!("no Consumer is left: authentication is now disabled and requests need no API key");
         }
         let problems = [local.problems.clone(), standing.unread.clone(), found].concat();
         let (upstreams, unusable) = self.upstreams.resolve(&snapshot);
         for one in &unusable {
-            tracing::error!(backend = %one.backend, "backend can't be called: {}", one.reason);
+            tracing::error!(backend = %one.backend, "backend is unusable: {}", one.reason);
         }
         for problem in &problems {
             match problem.severity {
@@ -102,7 +104,7 @@ impl Keeper {
         }
         let kept_back = kept_back + local.kept;
         if kept_back > 0 {
-            tracing::error!(resources = kept_back, "the last good version of these resources keeps serving");
+            tracing::error!(resources = kept_back, "the last valid version of invalid resources stays active");
         }
         let number = self.config.latest().revision + 1;
         #[expect(clippy::cast_precision_loss, reason = "both stay far below 2^52")]
@@ -115,7 +117,7 @@ impl Keeper {
             stored = standing.revision,
             backends = snapshot.backends.len(),
             problems = problems.len(),
-            "configuration in force"
+            "configuration loaded"
         );
         let written =
             standing.holdings.values().map(|held| held.entry.written_at_s).filter(|at| *at > 0).max();
@@ -130,20 +132,21 @@ impl Keeper {
     }
 }
 
-/// Whether somebody wrote a way for requests, or may have. Who adds a budget to what the environment makes means to keep that.
+/// Whether the store defines routing, or may do so in an unreadable entry. Other resources, such as a Budget, are added
+/// to the generated routes instead of replacing them.
 fn says_what_serves(standing: &Standing) -> bool {
     let mut kinds = standing.holdings.keys().map(|key| key.kind.as_str());
     !standing.unread.is_empty()
         || kinds.any(|kind| matches!(kind, "Gateway" | "AIGatewayRoute" | "HTTPRoute"))
 }
 
-/// Whether files say who may call or spend, and nothing of what serves: that is then made of the environment, as without files.
-/// What can't be read at all may have said it.
+/// Whether the files contain only `NON_ROUTING_KINDS`, so that routes are generated from the environment as if there
+/// were no files. An unreadable file counts as defining routes.
 pub(crate) fn leaves_routes_out(files: &[PathBuf]) -> bool {
     let mut count = 0;
     let all_do = read_files(files).into_iter().all(|file| {
         let Ok(text) = file.text else { return false };
-        let any = |_name: &str| Some("0".to_owned()); // Only kinds count here.
+        let any = |_name: &str| Some("0".to_owned()); // Only the kinds matter, not the values.
         let (resources, problems) = tollgate_crds::parse(&file.path.display().to_string(), &text, &any);
         count += resources.len();
         let named = problems.iter().map(|problem| problem.resource.split(' ').next().unwrap_or_default());
@@ -152,7 +155,7 @@ pub(crate) fn leaves_routes_out(files: &[PathBuf]) -> bool {
     all_do && count > 0
 }
 
-/// The resources of a manifest that is in no store, and what is wrong with it.
+/// Parses manifests that were generated from the environment.
 pub(super) fn made(manifest: &str) -> (Holdings, Vec<Problem>) {
     let variable = |name: &str| std::env::var(name).ok();
     let (loaded, problems) = tollgate_crds::parse(ENVIRONMENT, manifest, &variable);
@@ -164,16 +167,16 @@ pub(super) fn made(manifest: &str) -> (Holdings, Vec<Problem>) {
     (loaded.iter().map(held).collect(), problems)
 }
 
-/// What manifests may name without writing it: see [`super::implied`].
+/// Returns the default resources for this node's environment: see `defaults`.
 pub(crate) fn offered() -> Holdings {
     let (offered, problems) = made(&environment::offered(&|name| std::env::var(name).ok()));
     for problem in problems {
-        tracing::warn!("made of the environment: {problem}");
+        tracing::warn!("invalid resource generated from environment variables: {problem}");
     }
     offered
 }
 
-/// The resources of files, and what a node with this environment would add to them.
+/// Returns `loaded` plus the default resources that a node with this environment would add.
 pub(crate) fn with_lacking(loaded: Vec<Loaded>) -> Vec<Arc<Loaded>> {
     let loaded: Vec<Arc<Loaded>> = loaded.into_iter().map(Arc::new).collect();
     let held = |one: &Arc<Loaded>| {

@@ -1,4 +1,4 @@
-//! `mcpServers`: names, and for each either an address or a program to run.
+//! Converts an `mcpServers` JSON file to manifests. The file gives a URL or a stdio command for each MCP server.
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt as _;
@@ -11,7 +11,7 @@ use ring::digest::{SHA256, digest};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-/// Such a file.
+/// The contents of an `mcpServers` file.
 #[derive(Debug, Deserialize)]
 pub(crate) struct Listed {
     #[serde(alias = "servers")]
@@ -19,7 +19,7 @@ pub(crate) struct Listed {
     servers: BTreeMap<String, Server>,
 }
 
-/// Fields that agents add for themselves are passed over.
+/// One server in the file. Unknown fields are ignored, because MCP clients add their own.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Server {
@@ -35,13 +35,13 @@ struct Server {
     #[serde(default)]
     env: BTreeMap<String, String>,
     cwd: Option<PathBuf>,
-    /// As Envoy AI Gateway reads such files.
+    /// A tool allowlist. This field is an extension from Envoy AI Gateway.
     include_tools: Option<Vec<String>>,
     #[serde(default)]
     disabled: bool,
 }
 
-/// A program that speaks over its standard input and output.
+/// The command line of a stdio MCP server. Its `Debug` output is hashed into the socket path.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Program {
     pub(crate) name: String,
@@ -52,7 +52,8 @@ pub(crate) struct Program {
 }
 
 impl Program {
-    /// Where it is reached: the same on every node, so that one configuration serves them all.
+    /// The path of the server's Unix socket. It is the same on every node, so that all nodes can share one
+    /// configuration.
     pub(crate) fn socket(&self) -> PathBuf {
         let told = digest(&SHA256, format!("{self:?}").as_bytes());
         let mark = BASE64.encode(&told.as_ref()[..9]);
@@ -60,13 +61,13 @@ impl Program {
     }
 }
 
-/// Sockets lie where only this user gets.
+/// The directory of the sockets, which is private to the current user.
 pub(crate) fn folder() -> PathBuf {
     let user = std::fs::metadata("/proc/self").map_or(0, |own| own.uid());
     std::env::temp_dir().join(format!("tollgate-tools-{user}"))
 }
 
-/// What such a file stands for, as manifests. None: it is another file.
+/// Converts an `mcpServers` file to manifests. Returns `None` if `text` is not such a file.
 pub(crate) fn manifests(text: &str) -> Option<Result<String, String>> {
     let is_it = text.trim_start().starts_with('{')
         && (text.contains("\"mcpServers\"") || text.contains("\"servers\""));
@@ -92,7 +93,7 @@ impl Listed {
         serde_json::from_str(text).ok()
     }
 
-    /// The programs to run.
+    /// Returns the enabled stdio servers.
     pub(crate) fn programs(&self) -> Vec<Program> {
         let on = self.servers.iter().filter(|(_, server)| !server.disabled);
         on.filter_map(|(name, server)| server.program(&plain(name))).collect()
@@ -116,7 +117,7 @@ impl Listed {
             "metadata": {"name": "tools"},
             "spec": {"backendRefs": references},
         }));
-        // JSON is YAML, too.
+        // JSON is valid YAML.
         let objects: Vec<String> = objects.iter().map(Value::to_string).collect();
         Ok(objects.join("\n---\n"))
     }
@@ -150,15 +151,15 @@ impl Server {
         let url = self.url.as_ref().ok_or("expected a `url` or a `command`")?;
         if self.kind.as_deref() == Some("sse") {
             return Err(
-                "expected Streamable HTTP: servers of the older transport `sse` are not reached".to_owned()
+                "expected Streamable HTTP: the older `sse` transport is not supported".to_owned()
             );
         }
         let url = filled_in(url, &|name| std::env::var(name).ok());
-        let uri: Uri = url.parse().map_err(|_| format!("expected an address, got {url}"))?;
+        let uri: Uri = url.parse().map_err(|_| format!("expected a URL, got {url}"))?;
         let is_tls = match uri.scheme_str() {
             Some("https") => true,
             Some("http") => false,
-            _ => return Err(format!("expected an http or https address, got {url}")),
+            _ => return Err(format!("expected an http or https URL, got {url}")),
         };
         let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
         let port = uri.port_u16().unwrap_or(if is_tls { 443 } else { 80 });
@@ -193,20 +194,20 @@ impl Server {
             reference["securityPolicy"] = json!({"apiKey": key});
         }
         match headers.next() {
-            Some((second, _)) => Err(format!("expected one header at most, got {second} too")),
+            Some((second, _)) => Err(format!("expected at most one header, got a second one: {second}")),
             None => Ok(()),
         }
     }
 }
 
-/// A name as resources have them: tools are named after it.
+/// Converts a server name to a valid resource name, which also prefixes the server's tool names.
 fn plain(name: &str) -> String {
     let plain: String =
         name.to_lowercase().chars().map(|one| if one.is_ascii_alphanumeric() { one } else { '-' }).collect();
     plain.trim_matches('-').to_owned()
 }
 
-/// With the environment's values for `${NAME}` and `${NAME:-otherwise}`.
+/// Expands `${NAME}` and `${NAME:-default}`.
 fn filled_in(text: &str, variable: &dyn Fn(&str) -> Option<String>) -> String {
     let (mut out, mut rest) = (String::new(), text);
     while let Some((before, after)) = rest.split_once("${") {
@@ -250,7 +251,7 @@ mod tests {
             ("kind: Gateway",                                                   None),
             (r#"{"kind": "Gateway", "servers": {}}"#,                           None),
             (r#"{"mcpServers": {"a": {}}}"#,                                    Some("mcpServers.a: expected a `url` or a `command`")),
-            (r#"{"mcpServers": {"a": {"url": "ftp://a"}}}"#,                    Some("an http or https address")),
+            (r#"{"mcpServers": {"a": {"url": "ftp://a"}}}"#,                    Some("an http or https URL")),
             (r#"{"mcpServers": {"a": {"url": "http://a/sse", "type": "sse"}}}"#, Some("Streamable HTTP")),
             (r#"{"mcpServers": {"a": {"url": "http://a"},}}"#,                  Some("trailing comma at line 1")),
             (r#"{"mcpServers": [1]}"#,                                          Some("expected `mcpServers`")),

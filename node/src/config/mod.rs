@@ -1,13 +1,13 @@
-//! Configuration as this node serves it: one immutable value, swapped whole.
+//! The configuration that this node serves: an immutable value that is replaced atomically.
 //!
 //! ```text
-//! files, admin API ─▶ the cluster's store ─ revise ─▶ compile ─▶ Active ─ swap ─▶ every new request
+//! files, admin API ─▶ cluster store ─ revise ─▶ compile ─▶ ActiveConfig ─ swap ─▶ new requests
 //! ```
 //!
-//! What a node was given goes into the store ([`plan`]), and every node serves what is there ([`revision`]). Where nobody
-//! wrote anything, the manifests that are made of the environment serve.
+//! Each node writes its files to the store ([`plan`]) and serves the store's contents ([`revision`]). If no routes are
+//! defined, it serves routes generated from its environment.
 //!
-//! A request holds the [`Active`] that it began with until it ends; an edit is seen by the next one.
+//! A request keeps the `ActiveConfig` that it started with. Changes apply only to later requests.
 
 mod audit;
 pub(crate) mod budgets;
@@ -41,36 +41,36 @@ pub(crate) use follow::{Follower, Given, Setup};
 pub(crate) use keeper::{leaves_routes_out, offered, with_lacking};
 pub(crate) use store::Store;
 
-/// One revision of the configuration, with the live side of its backends.
+/// One revision of the configuration, with the runtime state of its backends.
 #[derive(Default)]
 pub(crate) struct Active {
     pub(crate) snapshot: Snapshot,
     pub(crate) upstreams: HashMap<ResourceName, Arc<Upstream>>,
-    /// Counts up with every change that took effect.
+    /// Incremented each time this node publishes a configuration.
     pub(crate) revision: u64,
-    /// The resources that it was made of.
+    /// The resources that it was compiled from.
     pub(crate) standing: Arc<store::Standing>,
-    /// Seconds since 1970: when the newest manifest was written, or this was made where there are none.
+    /// When the newest manifest was written, in Unix seconds. Without manifests, when this revision was built.
     pub(crate) written_at_s: u64,
-    /// What is wrong with what was written last; the last good version of it serves.
+    /// Problems in the latest resources. An invalid resource is served in its last valid version.
     pub(crate) problems: Vec<Problem>,
 }
 
 impl Active {
-    /// How to reach a candidate's backend.
+    /// Returns the upstream of a candidate's backend.
     pub(crate) fn upstream(&self, candidate: &Candidate) -> Option<&Upstream> {
         self.upstreams.get(&candidate.backend.name).map(Arc::as_ref)
     }
 }
 
-/// Where requests find the configuration.
+/// A shared handle to the active configuration.
 #[derive(Clone, Default)]
 pub(crate) struct Config {
     active: Arc<ArcSwap<Active>>,
 }
 
 impl Config {
-    /// The newest revision.
+    /// Returns the newest revision.
     pub(crate) fn latest(&self) -> Arc<Active> {
         self.active.load_full()
     }

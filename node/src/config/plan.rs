@@ -1,5 +1,6 @@
-//! From what files say to what has to change in the store. Files are the whole truth about what came from files: what is no
-//! longer in them goes. What can't be read is not taken away. Pure: texts and the store's resources in, changes out.
+//! Computes the store changes that make it match the configuration files. This module does no I/O.
+//!
+//! A resource that came from a file is deleted when no file defines it any more, unless its file is unreadable.
 
 use std::collections::{BTreeMap, BTreeSet, btree_map};
 use std::path::Path;
@@ -13,59 +14,59 @@ use super::entry::{Entry, Held, Holdings, MOST_ENTRY_BYTES, Source, key_of, name
 use super::implied::{is_copy, named};
 use super::revision::{Known, rejected, revise};
 
-/// The Consumer that stands for those that a file may have which can't be read.
+/// Name of the keyless Consumer that stands in for any Consumers in an unreadable file.
 const UNREAD: &str = "unread";
 
-/// One file as it was read.
+/// A file's name, and its contents or read error.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Text {
     pub(crate) name: String,
     pub(crate) text: Result<String, String>,
 }
 
-/// What becomes of one resource of the store.
+/// A change to one resource in the store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Change {
     pub(crate) key: ResourceKey,
     pub(crate) expects: Expected,
-    /// None takes it away.
+    /// `None` deletes the resource.
     pub(crate) entry: Option<Entry>,
 }
 
-/// What files ask for.
+/// The result of comparing the files with the store.
 #[derive(Default)]
 pub(crate) struct Plan {
     pub(crate) changes: Vec<Change>,
-    /// Those that the store's resources do not tell themselves: about what can't be put there.
+    /// Problems with resources that cannot be stored. Stored resources report their own problems.
     pub(crate) problems: Vec<Problem>,
-    /// How many resources stay although the files do not have them in a state that can be read.
+    /// Number of stored resources that are kept because their file or definition cannot be read.
     pub(crate) kept: usize,
-    /// How many names belong to somebody else.
+    /// Number of resources whose name is already used by another source.
     pub(crate) taken: usize,
 }
 
-/// What files have.
+/// The files to synchronize, and what is needed to interpret them.
 pub(crate) struct Files<'a> {
     pub(crate) texts: &'a [Text],
     pub(crate) variable: &'a dyn Fn(&str) -> Option<String>,
-    /// Seconds since 1970, of the newest.
+    /// Latest modification time of the files, in Unix seconds.
     pub(crate) written_at_s: u64,
     pub(crate) known: Known<'a>,
 }
 
-/// What the files want, and what of it can't be told.
+/// The resources that the files define, and the parts of the files that could not be parsed.
 #[derive(Default)]
 struct Wanted {
     resources: BTreeMap<ResourceKey, Loaded>,
     problems: Vec<Problem>,
     taken: usize,
-    /// Of these files no resource is taken away.
+    /// Files that could not be fully parsed. Their stored resources are not deleted.
     unread: BTreeSet<String>,
-    /// Nor are these.
+    /// Resources whose definition was rejected. They are not deleted either.
     unclear: BTreeSet<String>,
 }
 
-/// Works out the changes.
+/// Computes the changes that make the store match the files.
 pub(crate) fn plan(holdings: &Holdings, files: &Files<'_>) -> Plan {
     let mut wanted = Wanted::default();
     for text in files.texts {
@@ -76,8 +77,8 @@ pub(crate) fn plan(holdings: &Holdings, files: &Files<'_>) -> Plan {
     let mut plan = Plan::default();
     let mut after = holdings.clone();
     for (key, held) in holdings.iter().filter(|(_, held)| held.entry.source == Source::Files) {
-        // A node without the key of a provider that routes name leaves there what another one copied. So does one that can't tell
-        // what all routes name.
+        // Keep a provider copy if routes still reference it and this node lacks the API key, or if this node could not
+        // read all routes.
         let stays = || copied.contains(&key.name) || wanted.is_unsure(files.texts);
         if wanted.resources.contains_key(key) || is_copy(held) && stays() {
             continue;
@@ -101,7 +102,7 @@ pub(crate) fn plan(holdings: &Holdings, files: &Files<'_>) -> Plan {
             good: held.and_then(|held| last_good(held, now.bad.contains(&name_of(key)))),
         };
         if entry.encode().len() > MOST_ENTRY_BYTES {
-            let what = format!("at most {MOST_ENTRY_BYTES} bytes with the version before it");
+            let what = format!("at most {MOST_ENTRY_BYTES} bytes including the previous version");
             wanted.problems.push(loaded.problem("", "", what));
             continue;
         }
@@ -115,7 +116,7 @@ pub(crate) fn plan(holdings: &Holdings, files: &Files<'_>) -> Plan {
     plan
 }
 
-/// What differs of what is `ours`. Of what is good as it is written, no other version is kept.
+/// Returns the changed entries whose source matches `ours`. Valid resources drop their saved last valid version.
 pub(crate) fn changes<'a>(
     before: &'a Holdings,
     after: &'a Holdings,
@@ -134,7 +135,7 @@ pub(crate) fn changes<'a>(
     })
 }
 
-/// The version to go back to, when another one is written.
+/// Returns the version to fall back to when `stored` is overwritten.
 pub(crate) fn last_good(held: &Held, is_bad: bool) -> Option<tollgate_crds::Written> {
     if is_bad { held.entry.good.clone() } else { Some(held.entry.written.clone()) }
 }
@@ -153,13 +154,14 @@ impl Wanted {
         if file.text.is_err() && !holdings.values().any(|held| is_from(held, file)) {
             loaded.push(without_keys(&file.name, UNREAD));
         }
-        // A Budget without a readable name refuses everybody. After a bad edit, the file's last good version serves instead.
+        // A Budget without a readable name refuses all requests. After a bad edit, keep the file's last valid version
+        // instead.
         if holdings.values().any(of_file) {
             loaded.retain(|one| one.kind != "Budget" || !one.name.name.is_empty());
         }
         let is_empty = file.text.as_ref().is_ok_and(|text| text.trim().is_empty());
         if is_empty && holdings.iter().any(|(key, held)| key.kind == CONSUMER && of_file(held)) {
-            found.push(unreadable(file, "nothing"));
+            found.push(unreadable(file, "an empty file"));
         }
         let known: BTreeSet<String> = holdings
             .iter()
@@ -168,7 +170,7 @@ impl Wanted {
             .chain(loaded.iter().map(|one| name_of(&key_of(one))))
             .collect();
         let rejected = rejected(&found);
-        // A problem that names no known resource may hide any of the file's.
+        // A problem that names no known resource may belong to any resource of the file.
         if rejected.iter().any(|name| !known.contains(name)) {
             self.unread.insert(file.name.clone());
         }
@@ -189,17 +191,17 @@ impl Wanted {
         }
         match self.resources.entry(key) {
             btree_map::Entry::Occupied(_) => {
-                let what = "a name that no earlier resource of the kind has; the earlier one counts";
+                let what = "a name that is unique for this kind (the first resource is used)";
                 self.problems.push(one.problem("metadata.name", one.name.to_string(), what));
             }
             btree_map::Entry::Vacant(free) => _ = free.insert(one),
         }
     }
 
-    /// Adds copies of the providers that are named, as far as this node has them. All that are named.
+    /// Adds copies of the referenced providers that this node has. Returns the names of all referenced providers.
     fn copy_providers(&mut self, holdings: &Holdings, offered: &Holdings) -> BTreeSet<String> {
         let others = holdings.iter().filter(|(key, held)| {
-            // Objects of an API server name what is there.
+            // Routes from Kubernetes cannot use default providers.
             let is_asked = key.kind != "AIGatewayRoute" || held.entry.source == Source::Api;
             held.entry.source != Source::Files && !is_copy(held) && is_asked
         });
@@ -215,14 +217,14 @@ impl Wanted {
         named
     }
 
-    /// Whether there may be more than was read.
+    /// Whether the files may define resources that could not be read.
     fn is_unsure(&self, texts: &[Text]) -> bool {
         !self.unread.is_empty() || !self.unclear.is_empty() || texts.iter().any(|text| text.text.is_err())
     }
 
     fn keeps(&self, key: &ResourceKey, held: &Held, texts: &[Text]) -> bool {
         let file = &held.entry.written.file;
-        // What a folder held while it could be read.
+        // The resource came from a directory that is now unreadable.
         let below = |text: &Text| {
             let named_itself = || texts.iter().any(|text| text.name == *file);
             text.text.is_err() && is_from(held, text) && !named_itself()
@@ -231,16 +233,16 @@ impl Wanted {
     }
 }
 
-/// Whether it stood in this file, or in a file of this folder.
+/// Whether the resource came from this file, or from a file in this directory.
 fn is_from(held: &Held, file: &Text) -> bool {
     Path::new(&held.entry.written.file).starts_with(&file.name)
 }
 
-/// The one that is there stays.
+/// Returns the problem for a name that another source already uses. The existing resource is kept.
 pub(crate) fn taken(one: &Loaded, other: &Held) -> Problem {
     let Entry { source, written, .. } = &other.entry;
     let what = format!(
-        "a name that is free: there is one from {source} ({}:{}), which stays",
+        "an unused name: the existing one from {source} ({}:{}) is kept",
         written.file, written.line
     );
     one.problem("metadata.name", one.name.to_string(), what)
@@ -251,7 +253,7 @@ fn unreadable(file: &Text, reason: &str) -> Problem {
         resource: file.name.clone(),
         field: String::new(),
         value: reason.to_owned(),
-        expected: "a file that can be read".to_owned(),
+        expected: "a readable file".to_owned(),
         severity: Severity::Rejected,
         at: Some(Place { file: file.name.clone(), line: 1 }),
     }

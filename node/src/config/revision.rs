@@ -1,5 +1,6 @@
-//! From what is written to what should serve: a resource that became bad serves in its last good version. Pure: the store's
-//! resources in, a snapshot and problems out; the same on every node.
+//! Compiles the stored resources into a snapshot, using the last valid version of each invalid resource.
+//!
+//! This module does no I/O, and gives the same result on every node.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,46 +12,46 @@ use tollgate_crds::{KeptBudget, Problem, Referred, Severity};
 use super::entry::{Held, Holdings, name_of};
 use super::implied;
 
-/// Why a budget can't become what is written, if so: what was spent of it was counted otherwise. The field and what was
-/// expected of it.
+/// Checks a budget against the ledger. If existing usage was counted in an incompatible way, returns the offending
+/// field and its expected value.
 pub(crate) type Counted<'a> = &'a dyn Fn(&KeptBudget) -> Option<(String, String)>;
 
-/// What a node knows beside what is written.
+/// Node state that compilation needs in addition to the stored resources.
 #[derive(Clone, Copy)]
 pub(crate) struct Known<'a> {
     pub(crate) counted: Counted<'a>,
-    /// What manifests may name without writing it.
+    /// The default resources: see `defaults`.
     pub(crate) offered: &'a Holdings,
 }
 
 #[cfg(test)]
 impl Known<'static> {
-    /// Nothing.
+    /// No budget conflicts and no default resources.
     pub(crate) const NOTHING: Self = Self { counted: &|_| None, offered: &Holdings::new() };
 }
 
-/// What should serve now.
+/// The result of compiling the stored resources.
 pub(crate) struct Revision {
     pub(crate) snapshot: Snapshot,
-    /// About what is written, also where a last good version serves in its place.
+    /// Problems in the latest versions, including those that fall back to their last valid version.
     pub(crate) problems: Vec<Problem>,
-    /// What is written and can't serve, by the names that problems use.
+    /// The resources whose latest version is invalid, named as in `Problem::resource`.
     pub(crate) bad: BTreeSet<String>,
-    /// How many resources serve in an older version than the one that is written.
+    /// Number of resources that fall back to their last valid version.
     pub(crate) kept_back: usize,
-    /// The Secrets, ConfigMaps and Services that any version of it takes.
+    /// The Secrets, ConfigMaps and Services that the latest or the fallback versions reference.
     pub(crate) referred: Referred,
-    /// A budget is left out until one that was taken away is gone.
+    /// A budget is omitted until the ledger has dropped a deleted budget that conflicts with it.
     pub(crate) waits: bool,
 }
 
-/// A resource and the version of it that serves.
+/// A resource and the version of it that is compiled.
 struct Serving<'h> {
     held: &'h Held,
     version: Arc<Loaded>,
 }
 
-/// Makes the next revision.
+/// Compiles the next revision.
 pub(crate) fn revise(holdings: &Holdings, Known { counted, offered }: Known<'_>) -> Revision {
     let complete = implied::complete(holdings, offered);
     let holdings = complete.as_ref().unwrap_or(holdings);
@@ -63,11 +64,11 @@ pub(crate) fn revise(holdings: &Holdings, Known { counted, offered }: Known<'_>)
         if !held.is_sound() {
             bad.insert(name_of(key));
         }
-        // What is rejected goes along: it may keep others protected.
+        // Rejected resources are compiled too, so that an invalid policy still protects its targets.
         let version = last_good.or(held.written.as_ref());
         serving.extend(version.map(|version| Serving { held, version: Arc::clone(version) }));
     }
-    // Problems come as people read: file by file, line by line.
+    // Report problems in file and line order.
     serving.sort_by(|a, b| place(a).cmp(&place(b)));
 
     let (mut snapshot, mut found) = compile(&serving, counted);
@@ -93,14 +94,14 @@ pub(crate) fn revise(holdings: &Holdings, Known { counted, offered }: Known<'_>)
     Revision { snapshot, problems: once_each(problems), bad, kept_back, referred, waits }
 }
 
-/// What others refer to goes back first: what refers to it may be good with it, and is then not held back.
+/// Number of dependency layers. Referenced resources fall back first, because that may make their dependents valid.
 const LAYERS: usize = 5;
 
 fn layer_of_named(resource: &str) -> usize {
     layer_of(resource.split(' ').next().unwrap_or_default())
 }
 
-/// The layer of a kind.
+/// Returns the dependency layer of a kind. Lower layers are referenced by higher ones.
 pub(crate) fn layer_of(kind: &str) -> usize {
     match kind {
         "Secret" | "ConfigMap" | "Service" | "EndpointSlice" | "Pod" | "Namespace" | "GatewayClass"
@@ -119,7 +120,7 @@ pub(crate) fn layer_of(kind: &str) -> usize {
     }
 }
 
-/// Resources that do not compile go back to their last good version, if that is another one.
+/// Switches rejected resources to their last valid version, if it differs. Returns how many were switched.
 fn go_back(serving: &mut [Serving<'_>], rejected: &BTreeSet<String>) -> usize {
     let mut swapped = 0;
     for Serving { held, version } in serving {
@@ -142,7 +143,7 @@ fn compile(serving: &[Serving<'_>], counted: Counted<'_>) -> (Snapshot, Vec<Prob
     (snapshot, problems)
 }
 
-/// Whose budgets the ledger can't keep as they are written, and why.
+/// Returns the budgets that conflict with the ledger, each with the offending field and its expected value.
 fn uncounted(snapshot: &Snapshot, counted: Counted<'_>) -> Vec<(String, (String, String))> {
     let all = snapshot.quota.budgets.all().iter();
     all.filter_map(|kept| Some((kept.resource.clone(), counted(kept)?))).collect()
@@ -153,7 +154,7 @@ fn place<'h>(one: &Serving<'h>) -> (&'h str, usize) {
     (&written.file, written.line)
 }
 
-/// Several resources of one document tell what is wrong with all of it.
+/// Removes duplicates: each resource of a document reports the problems of the whole document.
 fn once_each(problems: Vec<Problem>) -> Vec<Problem> {
     let mut told: Vec<Problem> = Vec::with_capacity(problems.len());
     let mut seen = BTreeSet::new();
@@ -170,7 +171,7 @@ pub(super) fn rejected(problems: &[Problem]) -> BTreeSet<String> {
     rejected.map(|problem| problem.resource.clone()).collect()
 }
 
-/// How problems name a resource.
+/// Formats a resource's name as in `Problem::resource`.
 fn key(one: &Loaded) -> String {
     format!("{} {}", one.kind, one.name)
 }

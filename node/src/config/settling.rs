@@ -1,41 +1,41 @@
-//! When texts that change are worth loading. Editors truncate, write in pieces and rename, and a folder is copied file
-//! by file; what stands still from one look to the next is taken as whole. Texts are compared and not events counted:
-//! other files of the same folder, such as logs, may never be quiet.
+//! Debounces file changes. Editors truncate, write in chunks and rename, and directories are copied file by file, so
+//! contents count as complete only when two consecutive polls match. Contents are compared instead of counting events,
+//! because other files in the directory, such as logs, may change constantly.
 //!
-//! Texts that no longer have a Consumer would let everybody in, and may be the first half of a file: they have to stand
-//! still for longer.
+//! Removing the last Consumer would disable authentication, and may only mean that a file is half written. Such
+//! contents must stay unchanged for longer.
 
 use super::closed::CONSUMER;
 use super::plan::Text;
 
-/// Looks until texts that never stand still are taken all the same.
+/// Contents that keep changing are loaded anyway after this many polls.
 pub(super) const MOST_LOOKS: usize = 20;
 
-/// Looks at the same texts until they are taken, though they open the gateway.
+/// Consecutive identical polls required before loading contents that remove the last Consumer.
 const LOOKS_TO_OPEN: usize = 15;
 
-/// What was seen since texts began to differ from the loaded ones.
+/// Tracks the polls since the files began to differ from the loaded contents.
 #[derive(Default)]
 pub(super) struct Settling {
     last: Option<Vec<Text>>,
     looks: usize,
-    /// How often the last texts were seen.
+    /// Number of consecutive polls that returned `last`.
     still: usize,
 }
 
-/// What follows from a look at the texts.
+/// The result of one poll.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Look {
-    /// They are what is loaded.
+    /// The files match the loaded contents.
     Unchanged,
-    /// They differ, and may be half written.
+    /// The files differ and may be half written. Poll again after a delay.
     Again,
-    /// They are worth loading.
+    /// The contents are ready to load.
     Settled(Vec<Text>),
 }
 
 impl Settling {
-    /// Takes what is read `now`; the caller looks again after a while, if told to.
+    /// Records the current contents, `now`, and decides whether to load them.
     pub(super) fn look(&mut self, loaded: &[Text], now: Vec<Text>) -> Look {
         if now == loaded {
             *self = Self::default();

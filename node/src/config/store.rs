@@ -1,6 +1,5 @@
-//! The resources in the cluster's store: read from this node's replica, changed through the leader.
+//! Access to the cluster's resource store. Reads use this node's replica, and writes go through the leader.
 
-use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -20,33 +19,34 @@ use super::entry::{Held, Holdings, Vault, name_of};
 use super::plan::Change;
 use crate::member::Member;
 
-/// See the file's purpose. One a node.
+/// A node's handle to the resource store.
 pub(crate) struct Store {
     member: Arc<Member>,
     vault: Vault,
-    /// What manifests may name without writing it.
+    /// The default resources: see `defaults`.
     pub(crate) offered: Holdings,
     read: Mutex<Arc<Standing>>,
     caught_up: AtomicBool,
 }
 
-/// The resources as of one revision.
+/// The resources at one revision of the store.
 #[derive(Default)]
 pub(crate) struct Standing {
     pub(crate) revision: u64,
     pub(crate) holdings: Holdings,
-    /// Entries that this program can't read.
+    /// One problem for each entry that this node cannot decode.
     pub(crate) unread: Vec<Problem>,
 }
 
-/// Why nothing was changed.
-#[derive(Debug)]
+/// Why a write failed.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
 pub(crate) enum Unwritten {
-    /// Somebody else was faster: to be looked at anew.
+    /// Another writer changed a resource first. Recompute the changes and retry.
     Conflict(String),
-    /// It can't be taken.
+    /// The cluster rejected the write.
     Refused(String),
-    /// Nobody could be asked, or it is not known what became of it.
+    /// The leader was unreachable, or the outcome of the write is unknown.
     Unreachable(String),
 }
 
@@ -60,22 +60,22 @@ impl Store {
         Self { member, vault, offered, read, caught_up: AtomicBool::new(false) }
     }
 
-    /// Told of what changes.
+    /// Subscribes to changes of the replicated state.
     pub(crate) fn changes(&self) -> watch::Receiver<Changes> {
         self.member.node.events().changes()
     }
 
-    /// Who changes what this node's files say, for the audit log.
+    /// The audit log's author name for changes from this node's files.
     pub(crate) fn by_files(&self) -> String {
         format!("files of node {}", self.member.node.member().name)
     }
 
-    /// Where its tasks run.
+    /// The runtime that runs the store's tasks.
     pub(crate) fn runtime(&self) -> &tokio::runtime::Handle {
         self.member.runtime()
     }
 
-    /// The resources as this node has them. Only what changed since the last time is read anew.
+    /// Returns the resources in this node's replica. Only entries that changed since the last call are decoded.
     pub(crate) fn standing(&self) -> Arc<Standing> {
         let mut read = self.read.lock().unwrap_or_else(PoisonError::into_inner);
         let stored = self.member.node.replica().look(|state| {
@@ -103,29 +103,29 @@ impl Store {
         Arc::clone(&read)
     }
 
-    /// Why the ledger does not take a budget as it is written, if so.
+    /// Checks a budget against the ledger: see `BudgetCheck`.
     pub(crate) fn counted(&self, kept: &KeptBudget) -> Option<(String, String)> {
         let refused =
             self.member.node.replica().look(|state| state.quota().can_become(&kept.budget)).err()?;
         if let Rejected::Invalid { field, expected } = refused {
             return Some((field, expected));
         }
-        Some((String::new(), format!("a budget that the ledger takes: {refused:?}")))
+        Some((String::new(), format!("a budget that the ledger accepts: {refused:?}")))
     }
 
-    /// Whether this node had all that was written at some time since its start.
+    /// Whether this node's replica has caught up with the leader at least once since startup.
     pub(crate) fn has_caught_up(&self) -> bool {
         self.caught_up.load(Ordering::Relaxed)
     }
 
-    /// Waits for what was written before.
+    /// Waits until this node's replica has applied all earlier writes.
     pub(crate) async fn catch_up(&self, within: Duration) -> Result<(), CallError> {
         self.member.node.forward().catch_up(within).await?;
         self.caught_up.store(true, Ordering::Relaxed);
         Ok(())
     }
 
-    /// Changes all of these or none, and returns when this node has them: the revision that they make.
+    /// Writes the changes atomically and waits until this node has applied them. Returns the new revision.
     pub(crate) async fn write(
         &self,
         changes: &[Change],
@@ -141,7 +141,7 @@ impl Store {
         self.edited(written, within).await
     }
 
-    /// The same as the leader of `term`, or not at all.
+    /// Like `write`, but fails unless this node is the leader of `term`.
     pub(crate) async fn write_as_leader(
         &self,
         changes: &[Change],
@@ -157,7 +157,7 @@ impl Store {
         let along = stays_closed(&self.standing().holdings, changes);
         if let Some(Change { key, .. }) = &along {
             let consumer = &key.name;
-            tracing::warn!(%consumer, "the last Consumer was taken away, and callers still need a key: delete this one to let everybody in");
+            tracing::warn!(%consumer, "the last Consumer was deleted, but clients still need an API key: delete this placeholder to disable authentication");
         }
         let edits = changes.iter().chain(&along).map(|Change { key, expects, entry }| Edit {
             key: key.clone(),
@@ -188,7 +188,7 @@ impl Store {
             | Applied::Registered { .. }
             | Applied::Arrived
             | Applied::Forgotten) => {
-                Err(Unwritten::Refused(format!("expected edited resources, {other:?} came")))
+                Err(Unwritten::Refused(format!("expected the result of a resource edit, got {other:?}")))
             }
         }
     }
@@ -212,13 +212,5 @@ fn unread(key: &ResourceKey, expected: String) -> Problem {
         expected,
         severity: Severity::Rejected,
         at: None,
-    }
-}
-
-impl fmt::Display for Unwritten {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Conflict(why) | Self::Refused(why) | Self::Unreachable(why) => f.write_str(why),
-        }
     }
 }

@@ -1,7 +1,7 @@
-//! Watches the files: an edit takes effect by itself, as soon as the texts stand still.
+//! Watches the configuration files and applies an edit once the contents stop changing.
 //!
-//! Events only say when to look. Folders are watched anew before each look, so that one that was moved away, deleted or
-//! replaced is watched again when its name is back; until then the folder above it is.
+//! File system events only trigger a poll. Directories are registered again before each poll, so that one that was
+//! moved, deleted or replaced is watched again when its path reappears. Until then, its parent is watched.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -14,11 +14,11 @@ use notify::{RecursiveMode, Watcher as _};
 use super::follow::FileSource;
 use super::settling::{Look, Settling};
 
-/// Between two looks. Those who write a file in pieces are faster than that; [`super::settling::MOST_LOOKS`] bounds all.
+/// Delay between debounce polls, longer than a writer's pauses between chunks. `MAX_POLLS` bounds the total wait.
 pub(super) const SETTLE: Duration = Duration::from_millis(100);
-/// Looked at this often all the same: events get lost on network file systems and in overfull queues.
+/// Poll this often even without events, which get lost on network file systems and in full queues.
 const EVEN_IF_QUIET: Duration = Duration::from_secs(30);
-/// What could not be put into the store is tried again.
+/// Interval between attempts to store resources that could not be stored.
 const AGAIN: Duration = Duration::from_secs(2);
 
 /// The file watcher; stops when dropped.
@@ -27,7 +27,7 @@ pub(super) struct Watcher {
 }
 
 impl Watcher {
-    /// Starts to watch; the files are taken again at each change, on a thread of its own since it reads them.
+    /// Starts the watcher on its own thread, because reading files blocks.
     pub(super) fn start(source: FileSource) -> Self {
         let (tell, changes) = mpsc::sync_channel::<()>(1);
         let tell = Arc::new(tell);
@@ -35,22 +35,22 @@ impl Watcher {
         std::thread::Builder::new()
             .name("config-watch".to_owned())
             .spawn(move || follow(source, folders, &changes))
-            .map_err(|error| tracing::error!(%error, "files are not watched"))
+            .map_err(|error| tracing::error!(%error, "cannot start the file watcher"))
             .ok();
         Self { _tell: tell }
     }
 }
 
-/// Until the watcher is dropped.
+/// Runs until the `Watcher` is dropped.
 fn follow(mut source: FileSource, mut folders: Folders, changes: &Receiver<()>) {
     let mut settling = Settling::default();
     let (mut seen, mut is_told) = (None, false);
     loop {
-        // In this order: a change after the read is told by an event.
+        // Watch before reading, so that a change after the read produces an event.
         folders.watch(source.paths());
         while changes.try_recv().is_ok() {}
         let stamps = source.stamps();
-        // Files of others in the same folder, such as logs, may change without end, and manifests be large.
+        // Skip the read if the event was for an unrelated file. Logs may change constantly, and manifests may be large.
         let is_others = is_told && !source.is_unfinished() && stamps.is_some() && stamps == seen;
         let look = if is_others { Look::Unchanged } else { settling.look(source.loaded(), source.read()) };
         match look {
@@ -72,10 +72,10 @@ fn follow(mut source: FileSource, mut folders: Folders, changes: &Receiver<()>) 
     }
 }
 
-/// The folders that hold the files: watched in place of them, since an editor's rename would take a watched file away.
+/// Watches the files' directories. A watch on the file itself would be lost when an editor replaces it by a rename.
 struct Folders {
     notify: Option<notify::RecommendedWatcher>,
-    /// Could not be watched: told once.
+    /// Directories that could not be watched, so that each failure is logged once.
     failed: BTreeSet<PathBuf>,
 }
 
@@ -91,13 +91,13 @@ impl Folders {
         let every_s = EVEN_IF_QUIET.as_secs();
         let notify = created
             .map_err(
-                |error| tracing::error!(%error, every_s, "files are not watched, only read now and then"),
+                |error| tracing::error!(%error, every_s, "cannot watch files, polling instead"),
             )
             .ok();
         Self { notify, failed: BTreeSet::new() }
     }
 
-    /// Watches what now has the names. Again is no harm.
+    /// Watches the directories that are currently at these paths. Repeated calls are harmless.
     fn watch(&mut self, paths: &[PathBuf]) {
         let Some(notify) = &mut self.notify else { return };
         let folders: BTreeSet<&Path> = paths.iter().map(|path| folder(path)).collect();
@@ -106,7 +106,7 @@ impl Folders {
                 Ok(()) => _ = self.failed.remove(folder),
                 Err(error) => {
                     if self.failed.insert(folder.to_owned()) {
-                        tracing::error!(folder = %folder.display(), %error, "folder is not watched");
+                        tracing::error!(folder = %folder.display(), %error, "cannot watch directory");
                     }
                 }
             }

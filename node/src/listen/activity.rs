@@ -1,52 +1,52 @@
-//! What a connection is busy with: whether it may be closed without taking anything from anybody.
+//! Tracks a connection's activity, to decide whether it can be closed without interrupting a request.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
-/// Shared by all that happens on one connection, which is on one thread: nothing here orders anything else.
+/// Shared by all tasks of one connection. They run on one thread, so relaxed ordering is sufficient.
 #[derive(Debug, Default)]
 pub(crate) struct Activity {
     asked: AtomicBool,
     running: AtomicUsize,
-    /// The client does not take what is to be written.
+    /// A write is waiting for the client to read.
     blocked: AtomicBool,
     written: AtomicBool,
 }
 
-/// A request that runs until its answer is handed over. Dropped, it is over.
+/// Counts a request as in flight until it is dropped together with the response body.
 #[derive(Debug)]
 pub(crate) struct Running(Arc<Activity>);
 
 impl Activity {
-    /// A request begins.
+    /// Records the start of a request.
     pub(crate) fn begin(self: &Arc<Self>) -> Running {
         self.asked.store(true, Ordering::Relaxed);
         self.running.fetch_add(1, Ordering::Relaxed);
         Running(Arc::clone(self))
     }
 
-    /// Whether it ever brought a request.
+    /// Whether the connection has received any request.
     pub(crate) fn was_asked(&self) -> bool {
         self.asked.load(Ordering::Relaxed)
     }
 
-    /// Bytes went out.
+    /// Records that bytes were written.
     pub(crate) fn wrote(&self) {
         self.written.store(true, Ordering::Relaxed);
     }
 
-    /// Bytes wait for the client.
+    /// Records that a write is waiting for the client.
     pub(crate) fn block(&self) {
         self.blocked.store(true, Ordering::Relaxed);
     }
 
-    /// They wait no longer.
+    /// Records that the waiting write completed.
     pub(crate) fn unblock(&self) {
         self.blocked.store(false, Ordering::Relaxed);
     }
 
-    /// Whether nothing runs, nothing waits to be written, and nothing was written since this was last asked: what HTTP/2
-    /// holds back for a slow client shows by that alone.
+    /// Whether no request is in flight, no write is blocked and nothing was written since the previous call. Recent
+    /// writes are the only sign that HTTP/2 still buffers data for a slow client.
     pub(crate) fn rests(&self) -> bool {
         let written = self.written.swap(false, Ordering::Relaxed);
         self.running.load(Ordering::Relaxed) == 0 && !self.blocked.load(Ordering::Relaxed) && !written

@@ -1,6 +1,6 @@
-//! One client connection: find out what it speaks, then answer its requests until it or we go.
+//! Serves one client connection: detects the protocol, then handles requests until either side closes it.
 //!
-//! A connection that brings no request, and a client that vanished or takes nothing of its answer, end by themselves.
+//! The connection times out if the client sends no request, disappears or stops reading its response.
 
 use std::convert::Infallible;
 use std::error::Error;
@@ -30,16 +30,16 @@ use crate::request::{self, accept::Incoming};
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The first byte of every TLS connection: a handshake record (RFC 8446, section 5.1).
 const TLS_HANDSHAKE: u8 = 22;
-/// Requests that one HTTP/2 connection may have open.
+/// Max concurrent requests on one HTTP/2 connection.
 const MOST_H2_STREAMS: u32 = 1_024;
-/// All headers of one request together.
+/// Max total size of one request's headers.
 const MOST_HEADER_BYTES: u32 = 64 * 1024;
-/// A connection that is to end, and without a request, gets this long to say goodbye in its protocol.
+/// Time that an idle connection gets to complete a graceful shutdown.
 const FAREWELL: Duration = Duration::from_secs(1);
 
-/// Serves a connection to its end.
+/// Serves a connection until it closes.
 pub(crate) async fn serve(stream: std::net::TcpStream, peer: SocketAddr, at: Address, lobby: Lobby) {
-    // Registered with the worker that it lives on from now.
+    // This registers the socket with the current worker's runtime.
     let Ok(stream) = TcpStream::from_std(stream) else {
         return;
     };
@@ -75,7 +75,7 @@ impl Caller {
         self.converse(stream, (Protocol::Https, named)).await
     }
 
-    /// `named`: whom the client wanted to reach when it began TLS.
+    /// `server_name` is the TLS server name (SNI) that the client sent.
     async fn converse(
         self,
         stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
@@ -107,7 +107,7 @@ impl Caller {
             () = self.draining() => {}
             () = self.nothing_asked() => {}
         }
-        connection.as_mut().graceful_shutdown(); // What runs goes on; nothing new begins.
+        connection.as_mut().graceful_shutdown(); // In-flight requests finish; new ones are refused.
         loop {
             match tokio::time::timeout(FAREWELL, connection.as_mut()).await {
                 Ok(ended) => return ended,
@@ -121,7 +121,7 @@ impl Caller {
         self.lobby.gateway.limits.client_timeout
     }
 
-    /// A connection has to bring its first request in time; for the next ones, the protocol's own limits see to it.
+    /// Completes if the first request does not arrive in time. The HTTP timeouts cover later requests.
     async fn nothing_asked(&self) {
         tokio::time::sleep(self.patience()).await;
         if self.activity.was_asked() {
@@ -137,7 +137,7 @@ impl Caller {
     async fn unless_draining<T>(&self, future: impl Future<Output = io::Result<T>>) -> io::Result<T> {
         tokio::select! {
             done = future => done,
-            () = self.draining() => Err(io::Error::other("it had not begun when this node was told to stop")),
+            () = self.draining() => Err(io::Error::other("the node began draining during the handshake")),
         }
     }
 }
@@ -150,7 +150,7 @@ async fn begins_tls(stream: &TcpStream) -> io::Result<bool> {
 
 fn builder(patience: Duration) -> Builder<TokioExecutor> {
     let mut builder = Builder::new(TokioExecutor::new());
-    // What is read and not yet taken, headers above all: as long as they are unfinished, nobody knows who sends them.
+    // Bound the read buffer and the time for headers: until they are complete, the client is unauthenticated.
     builder
         .http1()
         .timer(TokioTimer::new())
@@ -159,8 +159,8 @@ fn builder(patience: Duration) -> Builder<TokioExecutor> {
     builder
         .http2()
         .timer(TokioTimer::new())
-        // A client that vanished is noticed, also while its answer is silent. One that pauses answers no ping until it
-        // reads again: it has all of that time, as by HTTP/1.1.
+        // Pings detect a client that disappeared, even while its response is silent. A client that pauses reading does
+        // not acknowledge pings, so it gets the full timeout, as with HTTP/1.1.
         .keep_alive_interval(patience / 2)
         .keep_alive_timeout(patience)
         .max_concurrent_streams(MOST_H2_STREAMS)

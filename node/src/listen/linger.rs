@@ -1,7 +1,8 @@
-//! Lingering close: what a client still sends is read and thrown away for a moment after our side has been closed.
+//! Lingering close: after the write side is shut down, input from the client is read and discarded for a short time.
 //!
-//! A refusal can stand before its request's body was read. Closed with unread bytes, TCP resets the connection, and a
-//! client that sends all before it reads sees a broken pipe in place of the refusal (RFC 9112, section 9.6).
+//! A refusal can be sent before the request body is read. Closing a socket with unread data resets the connection, so a
+//! client that sends its whole request before reading would see a broken pipe instead of the refusal (RFC 9112, section
+//! 9.6).
 
 use std::future::Future;
 use std::io;
@@ -12,14 +13,14 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Sleep;
 
-/// Enough for tens of megabytes; and what a client that never closes its own side holds up.
+/// Long enough to discard tens of megabytes. Also the max delay caused by a client that never closes its side.
 const LINGER: Duration = Duration::from_secs(1);
 const PIECE_BYTES: usize = 16 * 1024;
 
-/// A client's connection.
+/// A client stream that lingers on shutdown.
 pub(super) struct Lingering<S> {
     stream: S,
-    /// From when our side is closed.
+    /// Started when the write side is shut down.
     alarm: Option<Pin<Box<Sleep>>>,
 }
 

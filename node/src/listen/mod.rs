@@ -1,8 +1,8 @@
-//! Addresses: where clients connect. The node's own stands for the listeners of all Gateways; the ports that they name are opened
-//! beside it, and closed again when the configuration no longer has them. Which listener takes a request says `Snapshot::door`.
+//! Accepts client connections. The node's own address (`--listen`) serves the listeners of all Gateways. Gateway ports
+//! are opened and closed as the configuration changes. `Snapshot::find_listener` selects the listener for a request.
 //!
-//! An address speaks what the client speaks: HTTP/1.1 or HTTP/2 by prior knowledge in clear text, or TLS if the first byte
-//! is a TLS record's and a listener has a certificate there.
+//! Each address detects the protocol: cleartext HTTP/1.1, cleartext HTTP/2 with prior knowledge, or TLS if the first
+//! byte starts a TLS record and a listener has a certificate for the address.
 
 mod activity;
 mod connection;
@@ -26,36 +26,36 @@ use tls::Certificates;
 use tollgate_runtime::tasks::Spawner;
 use tollgate_runtime::workers::Workers;
 
-/// Open client connections; more wait to be accepted.
+/// Max open client connections. Further connections wait in the accept queue.
 const MOST_CONNECTIONS: usize = 16_384;
-/// Open files that are left to the log, the journal, other nodes and the admin API.
+/// File descriptors reserved for the log, the journal, peer connections and the admin API.
 const OWN_FILES: u64 = 256;
-/// Pending connections that the kernel keeps.
+/// Length of the kernel's accept queue.
 const BACKLOG: u32 = 4_096;
-/// What the kernel keeps of an answer before it is sent: enough for a fast client never to wait for us.
+/// Max unsent response bytes in the kernel (`TCP_NOTSENT_LOWAT`). Large enough to keep a fast client busy.
 #[cfg(target_os = "linux")]
 const UNSENT_BYTES: u32 = 128 * 1024;
-/// After an accept failed for lack of something (file descriptors), give it time to come back.
+/// Delay after a failed `accept`, for example when file descriptors run out.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// How often the ports are compared with the configuration.
+/// How often the open ports are reconciled with the configuration.
 const RECONCILE_EVERY: Duration = Duration::from_millis(200);
 
-/// Where a client connected.
+/// The local address that a client connected to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Address {
     pub(crate) port: u16,
-    /// The node's own; else one that a Gateway names.
+    /// True for the `--listen` address, false for a port opened for a Gateway.
     pub(crate) is_own: bool,
 }
 
-/// What every address needs.
+/// State shared by all listening sockets and their connections.
 #[derive(Clone)]
 pub(crate) struct Lobby {
     pub(crate) gateway: Arc<Gateway>,
     pub(crate) certificates: Certificates,
     pub(crate) workers: Workers,
     pub(crate) spawner: Spawner,
-    /// True from SIGTERM on.
+    /// Becomes true on SIGTERM.
     pub(crate) draining: watch::Receiver<bool>,
     seats: Arc<Semaphore>,
 }
@@ -81,13 +81,14 @@ impl Lobby {
     }
 }
 
-/// As many connections as leave room for the node's own files. Each may need one more, to a provider.
+/// Returns the connection limit for a file descriptor limit. Each connection may need a second descriptor for its
+/// upstream.
 fn seats(open_files: u64) -> usize {
     let room = open_files.saturating_sub(OWN_FILES) / 2;
     usize::try_from(room).unwrap_or(usize::MAX).clamp(1, MOST_CONNECTIONS)
 }
 
-/// Binds an address. `SO_REUSEADDR`, so that a restart need not wait for old connections to fade.
+/// Binds with `SO_REUSEADDR`, so that a restart does not wait for old connections in `TIME_WAIT`.
 pub(crate) fn bind(address: SocketAddr) -> io::Result<TcpListener> {
     let socket =
         if address.is_ipv4() { tokio::net::TcpSocket::new_v4()? } else { tokio::net::TcpSocket::new_v6()? };
@@ -96,7 +97,7 @@ pub(crate) fn bind(address: SocketAddr) -> io::Result<TcpListener> {
     socket.listen(BACKLOG)
 }
 
-/// Serves one address until draining, or until `closed`.
+/// Accepts connections until the node drains or `closed` becomes true.
 pub(crate) async fn serve(
     listener: TcpListener,
     at: Address,
@@ -130,14 +131,14 @@ async fn accept(
 ) -> io::Result<(TcpStream, SocketAddr, tokio::sync::OwnedSemaphorePermit)> {
     let seat = Arc::clone(seats).acquire_owned().await.map_err(io::Error::other)?;
     let (stream, peer) = listener.accept().await?;
-    // Without this, the last chunk of a stream waits for the client's delayed acknowledgement: 40 ms.
+    // Without this, the last chunk of a stream waits 40 ms for the client's delayed ACK.
     stream.set_nodelay(true)?;
     hold_little_back(&stream)?;
     Ok((stream, peer, seat))
 }
 
-/// Otherwise the kernel takes megabytes at once and then nothing until a third of them is gone: a slow client that takes
-/// all it can would pass for one that takes nothing.
+/// By default the kernel buffers megabytes and accepts no more until a third of them are sent. A slow client would then
+/// look stalled, although it is still reading.
 #[cfg(target_os = "linux")]
 fn hold_little_back(stream: &TcpStream) -> io::Result<()> {
     socket2::SockRef::from(stream).set_tcp_notsent_lowat(UNSENT_BYTES)
@@ -148,15 +149,15 @@ fn hold_little_back(_stream: &TcpStream) -> io::Result<()> {
     Ok(())
 }
 
-/// Which ports of Gateways are opened beside the node's own address.
+/// When Gateway ports are opened in addition to the node's own address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Ports {
     All,
-    /// None, as long as the own address leads to every listener; else all.
+    /// Only if some listener is not reachable through the node's own address. Then all ports are opened.
     AsNeeded,
 }
 
-/// Follows the Gateways as the configuration changes: their certificates, and their ports beside the node's `own` address.
+/// Updates the certificates and the open Gateway ports when the configuration changes. `own` is the `--listen` address.
 pub(crate) async fn follow_gateways(own: SocketAddr, ports: Ports, lobby: Lobby) {
     let address = own.ip();
     let mut open: BTreeMap<u16, watch::Sender<bool>> = BTreeMap::new();
@@ -183,14 +184,14 @@ pub(crate) async fn follow_gateways(own: SocketAddr, ports: Ports, lobby: Lobby)
                     Ok(listener) => {
                         let (close, closed) = watch::channel(false);
                         open.insert(port, close);
-                        tracing::info!(%address, port, "listening for a Gateway");
+                        tracing::info!(%address, port, "listening on a Gateway port");
                         lobby.spawner.spawn(
                             "gateway port",
                             serve(listener, Address { port, is_own: false }, lobby.clone(), closed),
                         );
                     }
                     Err(error) => {
-                        tracing::warn!(%address, port, %error, %own, "a Gateway's port can't be opened: only the node's own address leads there");
+                        tracing::warn!(%address, port, %error, %own, "cannot open a Gateway port: its listeners are reachable only through the --listen address");
                     }
                 }
             }

@@ -1,5 +1,5 @@
-//! A client's socket that is given up when the client takes nothing for too long. Without this, a client that stops
-//! reading holds its answer's buffers and its upstream call for as long as it likes.
+//! A write timeout for client sockets. Without it, a client that stops reading could hold its response buffers and its
+//! upstream request indefinitely.
 
 use std::io;
 use std::pin::Pin;
@@ -12,22 +12,22 @@ use tokio::time::Sleep;
 
 use super::activity::Activity;
 
-/// See the module's text.
+/// A stream whose writes fail if they make no progress for too long.
 pub(crate) struct Patient<S> {
     stream: S,
     limit: Duration,
     activity: Arc<Activity>,
-    /// Runs while the client takes nothing; there is none on the fast path.
+    /// Set only while a write is blocked, so that the fast path needs no timer.
     stall: Option<Pin<Box<Sleep>>>,
 }
 
 impl<S> Patient<S> {
-    /// Gives `stream` up after `limit` without a byte taken.
+    /// Wraps `stream`. A write fails after it has been blocked for `timeout`.
     pub(crate) fn new(stream: S, limit: Duration, activity: Arc<Activity>) -> Self {
         Self { stream, limit, activity, stall: None }
     }
 
-    /// Passes an outcome of writing on, unless patience ends first.
+    /// Returns the result of a write, or a timeout error if the write has been blocked for too long.
     fn watch<T>(&mut self, outcome: Poll<io::Result<T>>, context: &mut Context<'_>) -> Poll<io::Result<T>> {
         if outcome.is_ready() {
             if self.stall.take().is_some() {
@@ -40,7 +40,7 @@ impl<S> Patient<S> {
         let stall = self.stall.get_or_insert_with(|| Box::pin(tokio::time::sleep(limit)));
         self.activity.block();
         stall.as_mut().poll(context).map(|()| {
-            let message = format!("the client took nothing for {} s", limit.as_secs());
+            let message = format!("the client read no data for {} s", limit.as_secs());
             Err(io::Error::new(io::ErrorKind::TimedOut, message))
         })
     }
@@ -79,7 +79,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Patient<S> {
         self.stream.is_write_vectored()
     }
 
-    /// Not watched: a socket has nothing to flush.
+    /// Needs no timeout: flushing a socket does nothing.
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.stream).poll_flush(context)
     }

@@ -1,5 +1,5 @@
-//! Certificates of HTTPS listeners, chosen by the name that the client asks for, and swapped without a restart. Only
-//! those that can serve come here: a snapshot has no others.
+//! Certificates of HTTPS listeners, selected by SNI and reloaded without a restart. A snapshot contains only usable
+//! certificates, so none are validated here.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -14,22 +14,22 @@ use tollgate_crds::Snapshot;
 
 use super::Address;
 
-/// The certificates in force. Cheap to clone: all clones see the newest.
+/// The active certificates. Clones are cheap and share updates.
 #[derive(Clone, Default)]
 pub(crate) struct Certificates {
     shared: Arc<ArcSwap<InForce>>,
 }
 
-/// What TLS needs. None of either: it is not spoken there.
+/// TLS configurations by address. An address without one does not accept TLS.
 #[derive(Default)]
 struct InForce {
     by_port: BTreeMap<u16, Arc<ServerConfig>>,
-    /// Of all ports together, for the node's own address.
+    /// The certificates of all ports, for the node's own address.
     own: Option<Arc<ServerConfig>>,
 }
 
 impl Certificates {
-    /// Takes over what a snapshot's listeners bring.
+    /// Replaces the certificates with those of the snapshot's listeners.
     pub(crate) fn load(&self, snapshot: &Snapshot) {
         let (mut by_port, mut own) = (BTreeMap::<u16, ByName>::new(), ByName::default());
         for listener in &snapshot.listeners {
@@ -44,7 +44,7 @@ impl Certificates {
         self.shared.store(Arc::new(InForce { by_port, own }));
     }
 
-    /// What a TLS handshake needs now at an address.
+    /// Returns the current TLS configuration for an address.
     pub(crate) fn server_config(&self, Address { port, is_own }: Address) -> Option<Arc<ServerConfig>> {
         let in_force = self.shared.load();
         in_force.by_port.get(&port).or(in_force.own.as_ref().filter(|_| is_own)).cloned()
@@ -61,11 +61,11 @@ fn server_config(keys: ByName) -> Arc<ServerConfig> {
     Arc::new(config)
 }
 
-/// Keys by host name; `*.example.com` stands for one label more.
+/// Certificates by hostname. A wildcard such as `*.example.com` matches exactly one label.
 #[derive(Default)]
 struct ByName {
     named: BTreeMap<String, Arc<CertifiedKey>>,
-    /// For clients that ask for a name that nobody has, or for none.
+    /// The fallback for clients that send an unknown server name or none.
     first: Option<Arc<CertifiedKey>>,
 }
 

@@ -1,4 +1,4 @@
-//! How requests that are alike are paid for: by whose budgets, at which price, and under which key of the ledger.
+//! The budgets, price and ledger row that a request is charged to.
 
 use std::sync::Arc;
 
@@ -12,24 +12,24 @@ use super::shares::Shares;
 use crate::identity::consumer::{ANONYMOUS, key_name};
 use crate::usage_stats::{AllHabits, Habits};
 
-/// Tokens and searches that cost something at any price.
+/// A token and search count that is large enough to have a non-zero cost at any non-zero price.
 const MANY: u64 = 1 << 40;
 
-/// When and where a request is booked.
+/// The hour and region under which a request is recorded in the ledger.
 #[derive(Clone, Copy)]
 pub(crate) struct Booking<'a> {
     pub(crate) hour: u32,
-    /// This node's region. None while the cluster's format has no such columns.
+    /// This node's region. `None` while the cluster's data format lacks the detailed ledger columns.
     pub(crate) region: Option<&'a str>,
 }
 
-/// See the file's purpose.
+/// How a request is charged. Shared by requests with the same consumer, key, model and backend.
 #[derive(Clone)]
 pub(crate) struct Account {
     pub(crate) shares: Arc<Shares>,
-    /// None where nobody knows one.
+    /// `None` if the model has no known price.
     pub(crate) price: Option<Arc<Price>>,
-    /// All of them have it in common, so that a row is found without a look at its names.
+    /// Shared by the account's requests, so that the row is found without comparing strings.
     pub(crate) key: Arc<RowKey>,
     pub(crate) habits: Habits,
 }
@@ -50,13 +50,13 @@ impl Account {
         Self { shares, price, key: Arc::new(key), habits }
     }
 
-    /// The same with all budgets but one.
+    /// Returns a copy without the budget at `index`.
     pub(crate) fn without(&self, part: usize) -> Self {
         Self { shares: Arc::new(self.shares.without(part)), ..self.clone() }
     }
 }
 
-/// What costs nothing is affordable whatever is left.
+/// Whether all usage is free at this price. Cost budgets do not apply to free models.
 pub(crate) fn is_free(price: &Price) -> bool {
     let searches = Searches { web: MANY, files: MANY };
     price.prices.bound(&Most { input: MANY, output: MANY, searches, has_media: true }) == 0

@@ -1,5 +1,5 @@
-//! Which budgets cover a request, and the allotments that pay for it. Each worker remembers the buckets that it has met, so that
-//! nothing is looked up in the cluster's store, locked or allocated for one that is known.
+//! Finds the budgets that cover a request and the allotments that pay for it. Each worker caches the buckets that it
+//! has seen, so that a known bucket needs no store lookup, lock or allocation.
 
 use std::cell::RefCell;
 use std::sync::{Arc, PoisonError};
@@ -20,34 +20,34 @@ use super::shares::{Looked, Share, Shares};
 use crate::config::Active;
 use crate::member::Member;
 
-/// What is left is looked up again after this long: requests are told it, and nothing rests on it. Longer where more than half
-/// is left, and longer still where nearly all is.
+/// How long a bucket's balance is cached. The value is advisory: limits are not enforced with it. The longer TTLs apply
+/// when more than half, or more than seven eighths, of the limit remains.
 const LOOKED_MS: u64 = 100;
 const LOOKED_PLENTY_MS: u64 = 2_000;
 const LOOKED_NEARLY_ALL_MS: u64 = 30_000;
-/// Buckets that one worker remembers; past it, it begins anew.
+/// Max buckets that one worker caches. The cache is cleared when it is full.
 const MOST_REMEMBERED: usize = 100_000;
 
-/// What is left of a bucket, as far as this node knows.
+/// The remaining balance of a bucket, as known to this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Left {
     pub(crate) amount: Amount,
-    /// Until it is whole again, in milliseconds; none where it never is.
+    /// Milliseconds until the bucket is fully replenished, or `None` if it never is.
     pub(crate) until_ms: Option<u64>,
 }
 
 impl Left {
-    /// How scarce it is.
+    /// The balance in thousandths of `limit`.
     pub(crate) fn thousandths_of(self, limit: Amount) -> u128 {
         u128::from(self.amount.min(limit)) * 1_000 / u128::from(limit.max(1))
     }
 
-    /// The same so much later.
+    /// Returns the same balance as seen `ms` later.
     fn later(self, ms: u64) -> Self {
         Self { until_ms: self.until_ms.map(|until_ms| until_ms.saturating_sub(ms)), ..self }
     }
 
-    /// How long it may be told without another look, and not past a window's end.
+    /// How long this balance may be cached. Never beyond the end of the window.
     pub(super) fn holds_for_ms(self, budget: &Budget) -> u64 {
         let spent = budget.limit.saturating_sub(self.amount);
         let usual = if spent < budget.limit / 8 {
@@ -61,16 +61,16 @@ impl Left {
     }
 }
 
-/// Why a budget that covers a request can't be asked.
+/// Why no allotment is available for a budget that covers a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum NoAllotment {
-    /// The values that it is divided by are too long for a bucket.
+    /// The request's `per` values are too long for a bucket key.
     KeyTooLong { budget: String },
-    /// The cluster does not keep it, or not yet.
+    /// The ledger does not have the budget, or not yet.
     NotKept { budget: String },
-    /// It was rejected, and nobody knows how much it leaves.
+    /// The Budget is invalid, so its limit is unknown.
     Unread { budget: String },
-    /// This node knows as many buckets as it may.
+    /// This node has reached its limit of buckets.
     Full { most: usize },
 }
 
@@ -81,13 +81,13 @@ thread_local! {
 #[derive(Default)]
 struct Known {
     revision: u64,
-    /// Whose allotments these are, and how often the wallet that pays had changed before.
+    /// The wallet that owns the cached allotments. `changes` counts how often the node has switched wallets.
     wallet: Option<NodeWallet>,
     changes: u64,
     budgets: HashMap<String, OfBudget>,
     allotments: usize,
     calls: Calls,
-    /// Whether their rows have all columns.
+    /// Whether the cached accounts use all ledger columns.
     is_detailed: bool,
     buffer: String,
 }
@@ -98,7 +98,7 @@ struct OfBudget {
     allotments: HashMap<Key, Share>,
 }
 
-/// What pays for a request in this hour: its shares in all budgets that cover it, and more.
+/// Returns the account for a request in the given hour, with its shares in all budgets that cover the request.
 pub(crate) fn account(
     member: &Member,
     config: &Active,
@@ -108,7 +108,7 @@ pub(crate) fn account(
     KNOWN.with_borrow_mut(|known| known.account(member, config, facts, booking))
 }
 
-/// What is left of a share's bucket: what this node has, and what the ledger has as of a moment ago.
+/// Returns a bucket's balance: this node's available lease plus the unleased amount, which may be cached.
 pub(super) fn left(member: &Member, share: &Share, now: NodeTime) -> Left {
     let mut looked = share.looked.lock().unwrap_or_else(PoisonError::into_inner);
     let leased = share.allotment.leased();
@@ -125,25 +125,26 @@ pub(super) fn left(member: &Member, share: &Share, now: NodeTime) -> Left {
     Left { amount: free.amount.saturating_add(share.allotment.avail(now)), ..free }
 }
 
-/// What a request that comes now may count on: others wait for some of what is left already, here and at as many other nodes.
+/// Returns the amount that a new request can expect: the balance minus what other requests are waiting for, divided by
+/// the number of nodes.
 pub(crate) fn spare(member: &Member, share: &Share) -> Amount {
     spare_beside(member, share, 0)
 }
 
-/// The same for one that waits already, and has `asked` for so much.
+/// Like `available`, for a request that is already waiting for `requested`.
 pub(crate) fn spare_beside(member: &Member, share: &Share, asked: Amount) -> Amount {
     let wanted = share.allotment.wanted().saturating_sub(asked);
     let left = left(member, share, member.wallet.now()).amount.saturating_sub(wanted);
     left / member.nodes()
 }
 
-/// The same without what was seen before: for answers that are final.
+/// Like `remaining`, but bypasses the cache. Use it for final decisions.
 pub(crate) fn left_now(member: &Member, share: &Share) -> Left {
     let left = free(member, share);
     Left { amount: left.amount.saturating_add(share.allotment.avail(member.wallet.now())), ..left }
 }
 
-/// What no node has, and this one may get.
+/// Returns the part of a bucket that no node has leased and that this node may lease.
 fn free(member: &Member, share: &Share) -> Left {
     member.node.replica().look(|state| {
         let (ledger, name) = (state.quota(), share.allotment.name());
@@ -151,7 +152,7 @@ fn free(member: &Member, share: &Share) -> Left {
         let budget = ledger.budget(&share.budget.budget.name).map(|(_, budget)| budget);
         let span = budget.and_then(|budget| budget.window.span_at(now));
         let bucket = span.and_then(|span| ledger.bucket_at(name, span.start, now));
-        // A region's group tells the world later than its nodes what it has lent them.
+        // A regional group reports its leases to the leader after granting them, so this node's lease may be missing.
         let allowed = bucket.as_ref().map(|bucket| Amount::try_from(bucket.allowed).unwrap_or(0));
         let (amount, whole) = match (bucket, budget) {
             (Some(bucket), _) => (Amount::try_from(bucket.free).unwrap_or(0), Some(bucket.whole)),
@@ -167,7 +168,7 @@ fn free(member: &Member, share: &Share) -> Left {
     })
 }
 
-/// Looks a budget up anew the next time: the ledger says that it is not the one that was known.
+/// Drops a budget from this worker's cache, after the ledger reported that the cached one is outdated.
 pub(crate) fn forget(budget: &KeptBudget) {
     KNOWN.with_borrow_mut(|known| {
         known.calls.clear();
@@ -194,7 +195,7 @@ impl Known {
             self.is_detailed = booking.region.is_some();
             self.calls.clear();
         }
-        // What is known is of the newest revision: a request of an older one may be covered by something else.
+        // The cache is valid only for the newest revision. Other budgets may cover a request of an older one.
         let is_known = !quota.budgets.looks_at_requests()
             && !facts.rule.tags.look_at_headers()
             && revision == self.revision;
@@ -252,7 +253,7 @@ fn share(
         let of_budget = OfBudget { kept: Arc::new(kept.clone()), id, allotments: HashMap::new() };
         budgets.insert(name.to_owned(), of_budget);
     }
-    let of_budget = budgets.get_mut(name).expect("it is there, or was just put there");
+    let of_budget = budgets.get_mut(name).expect("the budget was inserted above if missing");
     if let Some(known) = of_budget.allotments.get(key) {
         return Ok(known.clone());
     }

@@ -1,5 +1,5 @@
-//! Calls that were seen before: who calls, for which model, by which rule and candidate. What pays for one pays for the next,
-//! as long as no budget looks at more of a request than that.
+//! Caches accounts by consumer, API key, model, route rule and candidate. The cache can be used only if no budget
+//! depends on other request attributes.
 
 use std::hash::BuildHasher;
 use std::sync::Arc;
@@ -10,12 +10,12 @@ use tollgate_crds::{Consumer, PriceTable, RequestFacts};
 use super::account::{Account, Booking};
 use crate::usage_stats::AllHabits;
 
-/// Calls that are remembered; past it, all are forgotten.
+/// Max cached accounts. The cache is cleared when it is full.
 const MOST_CALLS: usize = 20_000;
-/// Longer names of models and end users are not remembered: clients choose them.
+/// Longer model and end user names are not cached, because clients choose them.
 const LONGEST_NAME: usize = 200;
 
-/// See the file's purpose.
+/// One worker's cached accounts.
 #[derive(Default)]
 pub(super) struct Calls {
     table: HashTable<Call>,
@@ -32,7 +32,7 @@ struct Call {
 }
 
 impl Calls {
-    /// What pays for a call like this one in an hour: the next one has a row of its own in the ledger, and may have other prices.
+    /// Returns the cached account. It is rebuilt each hour, because the ledger row changes and the price may change.
     pub(super) fn find(
         &mut self,
         known: (&PriceTable, &AllHabits),
@@ -94,7 +94,7 @@ fn candidate(facts: &RequestFacts<'_>) -> Option<usize> {
     facts.rule.candidates.iter().position(|candidate| std::ptr::eq(candidate, facts.candidate))
 }
 
-/// An app may call for thousands of end users.
+/// Includes the end user, because one consumer may send requests for thousands of them.
 fn hash_of(hasher: &DefaultHashBuilder, consumer: Option<&Arc<Consumer>>, model: &str) -> u64 {
     hasher.hash_one((consumer.map(|consumer| consumer.full_name.as_str()), end_user(consumer), model))
 }

@@ -1,4 +1,4 @@
-//! The shell around the quota core: what pays for a request.
+//! Connects requests to the quota core: finds the budgets, allotments and price that apply to each request.
 
 mod account;
 mod allotments;

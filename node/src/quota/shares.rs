@@ -20,34 +20,34 @@ pub(crate) struct Share {
     pub(super) looked: Arc<Mutex<Option<Looked>>>,
 }
 
-/// What nobody had of a bucket when somebody looked, and what this node had: where that changes, so did the other.
+/// A cached read of a bucket's unleased amount. It is stale once this node's lease differs from `leased`.
 pub(super) struct Looked {
     pub(super) at: NodeTime,
     pub(super) leased: Amount,
     pub(super) free: Left,
 }
 
-/// All of them, for all requests that have them in common.
+/// The shares of all budgets that cover a request. Requests with the same account share one instance.
 #[derive(Default)]
 pub(crate) struct Shares {
     all: Box<[Share]>,
-    /// The same allotments again, as reservations hold them.
+    /// The allotments of `all`, in the form that reservations hold.
     allotments: Arc<[Arc<Allotment>]>,
-    /// Whose allotments they are, and which books the request. None in tests alone.
+    /// The wallet that owns the allotments and records the request. `None` only in tests.
     wallet: Option<NodeWallet>,
     pub(super) scarcest: Mutex<Option<Scarcest>>,
 }
 
 impl Shares {
     pub(crate) const fn wallet(&self) -> &NodeWallet {
-        self.wallet.as_ref().expect("a request's shares are looked up in a wallet")
+        self.wallet.as_ref().expect("shares have a wallet outside tests")
     }
 
     pub(crate) fn allotments(&self) -> &Arc<[Arc<Allotment>]> {
         &self.allotments
     }
 
-    /// All that do not count money.
+    /// Returns the shares without those of cost budgets.
     pub(super) fn without_cost(self: Arc<Self>) -> Arc<Self> {
         let counts_cost = |share: &Share| share.budget.budget.unit == Unit::Cost;
         if !self.all.iter().any(counts_cost) {
@@ -56,7 +56,7 @@ impl Shares {
         Arc::new(Self::new(self.all.iter().filter(|share| !counts_cost(share)).cloned(), self.wallet.clone()))
     }
 
-    /// All but one.
+    /// Returns the shares without the one at `index`.
     pub(crate) fn without(&self, part: usize) -> Self {
         let others = self.all.iter().enumerate().filter(|(at, _)| *at != part);
         Self::new(others.map(|(_, share)| share.clone()), self.wallet.clone())

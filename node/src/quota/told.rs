@@ -1,5 +1,5 @@
-//! Which of the budgets that cover a request its client is told of. All of them are looked at now and then; between, only
-//! those that were the scarcest.
+//! Selects the budgets that are reported to the client. All budgets are compared periodically. In between, only those
+//! that were closest to exhaustion are read.
 
 use std::sync::PoisonError;
 
@@ -12,17 +12,18 @@ use super::allotments::{Left, left};
 use super::shares::Shares;
 use crate::member::Member;
 
-/// More budgets than most requests have; past it, memory is allocated.
+/// Inline capacity, enough for the budgets of most requests.
 const FEW: usize = 8;
 
-/// The scarcest budgets, and until when that is believed.
+/// The cached selection of budgets that are closest to exhaustion, and when it expires.
 pub(super) struct Scarcest {
     until: NodeTime,
-    /// Places in the shares.
+    /// Indices into `Shares`.
     parts: SmallVec<[usize; 2]>,
 }
 
-/// What is left of the budgets that say no: of each unit the scarcest, the scarcest of all last.
+/// Returns, for each unit, the index and balance of the enforced budget that is closest to exhaustion. The lowest
+/// relative balance comes last.
 pub(crate) fn told(member: &Member, shares: &Shares) -> SmallVec<[(usize, Left); FEW]> {
     let now = member.wallet.now();
     let mut scarcest = shares.scarcest.lock().unwrap_or_else(PoisonError::into_inner);

@@ -1,33 +1,33 @@
-//! The command line of the ledger, and of what else is kept of the past.
+//! Arguments for the ledger, incidents and the audit log.
 
 use clap::{Args, Subcommand};
 
 use super::Look;
 
-/// What `tollgate run` is told about it.
+/// Arguments of `tollgate run` for the ledger, budget alerts and the data format.
 #[derive(Debug, Args)]
 pub(crate) struct Keeping {
-    /// Copies each volume of the ledger to this folder, or to s3://BUCKET/PREFIX with the AWS_ variables.
-    #[arg(long, value_name = "PLACE", env = "TOLLGATE_LEDGER_EXPORT")]
+    /// Export each ledger volume to this directory or to s3://BUCKET/PREFIX. S3 is configured by the AWS_* variables.
+    #[arg(long, value_name = "DESTINATION", env = "TOLLGATE_LEDGER_EXPORT")]
     pub(crate) ledger_export: Option<String>,
-    /// Gets a POST when a budget reaches 50, 80 and 100 %. Give all nodes the same.
+    /// URL that receives a POST when a budget reaches 50%, 80% and 100% of its limit. Use the same URL on all nodes.
     #[arg(long, value_name = "URL", env = "TOLLGATE_BUDGET_WEBHOOK", hide_env_values = true)]
     pub(crate) budget_webhook: Option<String>,
-    /// Keeps the cluster on the data format that it has, so that nodes can go back to the version before.
+    /// Do not upgrade the cluster's data format, so that nodes can be rolled back to the previous version.
     #[arg(long)]
     pub(crate) keep_format: bool,
 }
 
-/// A stretch of time.
+/// The time range of a query.
 #[derive(Debug, Args)]
 pub(crate) struct Times {
-    /// From then on: 2026-11, 2026-11-23, 2026-11-23T14:00, today, yesterday, or 7d for so long ago.
-    #[arg(long, value_name = "WHEN")]
+    /// Start of the time range: 2026-11, 2026-11-23, 2026-11-23T14:00, today, yesterday, or an age such as 7d.
+    #[arg(long, value_name = "TIME")]
     pub(crate) since: Option<String>,
-    /// Up to then, which is not counted any more.
-    #[arg(long, value_name = "WHEN")]
+    /// End of the time range (exclusive), in the same formats as --since.
+    #[arg(long, value_name = "TIME")]
     pub(crate) until: Option<String>,
-    /// The zone of all times, days and months, such as Europe/Berlin [default: UTC].
+    /// Time zone for all times, days and months, such as Europe/Berlin [default: UTC].
     #[arg(long, value_name = "ZONE", visible_alias = "tz", env = "TOLLGATE_TIME_ZONE")]
     pub(crate) time_zone: Option<String>,
 }
@@ -39,64 +39,64 @@ pub(crate) struct LedgerLook {
     pub(crate) look: Look,
     #[command(flatten)]
     pub(crate) times: Times,
-    /// Only this consumer. In all filters * stands for any text, and namespaces may be left out.
+    /// Filter by consumer. In all filters, `*` is a wildcard and the namespace is optional.
     #[arg(long, value_name = "NAME")]
     pub(crate) consumer: Option<String>,
-    /// Only keys of this name.
+    /// Filter by API key name.
     #[arg(long, value_name = "NAME")]
     pub(crate) key: Option<String>,
-    /// Only this user.
+    /// Filter by user.
     #[arg(long, value_name = "NAME")]
     pub(crate) user: Option<String>,
-    /// Only this end user.
+    /// Filter by end user.
     #[arg(long, value_name = "NAME")]
     pub(crate) end_user: Option<String>,
-    /// Only this team.
+    /// Filter by team.
     #[arg(long, value_name = "NAME")]
     pub(crate) team: Option<String>,
-    /// Only this organisation.
+    /// Filter by organization.
     #[arg(long, value_name = "NAME")]
     pub(crate) organization: Option<String>,
-    /// Only where clients asked for this model.
+    /// Filter by the model that the client requested.
     #[arg(long, value_name = "NAME")]
     pub(crate) model: Option<String>,
-    /// Only where backends were asked for this model.
+    /// Filter by the model sent to the backend.
     #[arg(long, value_name = "NAME")]
     pub(crate) served_model: Option<String>,
-    /// Only this backend.
+    /// Filter by backend.
     #[arg(long, value_name = "NAME")]
     pub(crate) backend: Option<String>,
-    /// Only this route.
+    /// Filter by route.
     #[arg(long, value_name = "NAME")]
     pub(crate) route: Option<String>,
-    /// Only what nodes of this region served.
+    /// Filter by the region of the node that served the request.
     #[arg(long, value_name = "NAME")]
     pub(crate) region: Option<String>,
-    /// Only with this tag; may be given several times.
+    /// Filter by tag. Can be repeated.
     #[arg(long, value_name = "NAME=VALUE", value_parser = pair)]
     pub(crate) tag: Vec<(String, String)>,
-    /// What lines are told apart by: any filter's name, tag:NAME, hour, day, month; several with commas.
-    #[arg(long, value_name = "BY", default_value = "consumer,model,backend,day")]
+    /// Comma-separated columns to group by: the name of any filter, tag:NAME, hour, day or month.
+    #[arg(long, value_name = "COLUMNS", default_value = "consumer,model,backend,day")]
     pub(crate) group_by: String,
-    /// Only the groups that cost most, the costliest first.
+    /// Show only the N groups with the highest cost, in descending order.
     #[arg(long, value_name = "N")]
     pub(crate) top: Option<String>,
-    /// Comma-separated values.
+    /// Print CSV.
     #[arg(long, conflicts_with = "json")]
     pub(crate) csv: bool,
-    /// What the node that is asked has at once, without asking the leader.
+    /// Read the node's local replica without contacting the leader. The result may be stale.
     #[arg(long)]
     pub(crate) replica: bool,
-    /// Leaves out volumes that the node can't get, instead of failing.
+    /// Skip unavailable volumes instead of failing.
     #[arg(long)]
     pub(crate) partial: bool,
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum VolumeCommand {
-    /// All volumes, and whether the node has them.
+    /// List all volumes and whether the node has a copy.
     List(Look),
-    /// Makes a volume of all rows that are booked by now.
+    /// Write all rows recorded so far to a new volume.
     Close(Look),
 }
 
@@ -107,31 +107,31 @@ pub(crate) struct Explain {
     pub(crate) look: Look,
     #[command(flatten)]
     pub(crate) times: Times,
-    /// Of this consumer.
+    /// Filter by consumer. With --model, the consumer of the dry run.
     #[arg(long, value_name = "NAME")]
     pub(crate) consumer: Option<String>,
-    /// Of this team.
+    /// Filter by team.
     #[arg(long, value_name = "NAME")]
     pub(crate) team: Option<String>,
-    /// Within an hour of this time, or on this day: 2026-12-17T14:00, "yesterday 14:00".
-    #[arg(long, value_name = "WHEN", conflicts_with_all = ["since", "until"])]
+    /// Show incidents within an hour of this time, or on this day: 2026-12-17T14:00 or "yesterday 14:00".
+    #[arg(long, value_name = "TIME", conflicts_with_all = ["since", "until"])]
     pub(crate) at: Option<String>,
-    /// The request with this x-tollgate-request-id.
+    /// Show the request with this x-tollgate-request-id.
     #[arg(long, value_name = "ID")]
     pub(crate) request: Option<String>,
-    /// Only refused, cut or failed_over.
+    /// Filter by incident kind: refused, cut (truncated) or failed_over.
     #[arg(long, value_name = "KIND")]
     pub(crate) kind: Option<String>,
-    /// Explains a call for this model without making it; exits 1 if it would be refused.
+    /// Dry-run a request for this model. Exits with status 1 if it would be refused.
     #[arg(long, value_name = "NAME", conflicts_with_all = ["at", "since", "until", "request", "kind", "team"])]
     pub(crate) model: Option<String>,
-    /// That call's key, or its name as CONSUMER/NAME.
+    /// API key for the dry run, or its name as CONSUMER/NAME.
     #[arg(long, value_name = "KEY", requires = "model", conflicts_with = "consumer")]
     pub(crate) key: Option<String>,
-    /// That call's host [default: localhost].
+    /// Host for the dry run [default: localhost].
     #[arg(long, value_name = "HOST", requires = "model")]
     pub(crate) host: Option<String>,
-    /// A header of that call; may be given several times.
+    /// Request header for the dry run. Can be repeated.
     #[arg(long, value_name = "NAME=VALUE", value_parser = pair, requires = "model")]
     pub(crate) header: Vec<(String, String)>,
 }
@@ -139,16 +139,16 @@ pub(crate) struct Explain {
 /// Arguments of `tollgate audit`.
 #[derive(Debug, Args)]
 pub(crate) struct AuditLook {
-    /// Words of the resource's kind and name, such as `budget monthly`.
+    /// Filter by words in the resource's kind and name, such as `budget monthly`.
     pub(crate) resource: Vec<String>,
     #[command(flatten)]
     pub(crate) look: Look,
     #[command(flatten)]
     pub(crate) times: Times,
-    /// Only what this operator did.
+    /// Filter by operator.
     #[arg(long, value_name = "NAME")]
     pub(crate) by: Option<String>,
-    /// So many of the newest [default: 100].
+    /// Maximum number of entries to show, counted from the newest [default: 100].
     #[arg(long, value_name = "N")]
     pub(crate) limit: Option<String>,
 }

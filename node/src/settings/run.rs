@@ -1,4 +1,4 @@
-//! What `tollgate run` was told, as the node needs it.
+//! Resolves the arguments of `tollgate run` to the values that the node uses.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -7,40 +7,40 @@ use std::time::Duration;
 use super::{DEFAULT_LISTEN, Run, Switch};
 
 impl Run {
-    /// All that says what serves.
+    /// All configuration paths: manifests and `mcpServers` files.
     pub(crate) fn files(&self) -> Vec<PathBuf> {
         [&self.files[..], &self.mcp_config].concat()
     }
 
-    /// The address for clients.
+    /// The address for client requests.
     pub(crate) fn listen(&self) -> SocketAddr {
-        self.listen.unwrap_or_else(|| DEFAULT_LISTEN.parse().expect("the default is an address"))
+        self.listen.unwrap_or_else(|| DEFAULT_LISTEN.parse().expect("the default address is valid"))
     }
 
-    /// Whether all ports of Gateways are opened beside it, also where it leads to all of them.
+    /// Whether all Gateway ports are opened, even if the `--listen` address reaches every listener.
     pub(crate) fn opens_all_ports(&self) -> bool {
         self.gateway_ports || self.listen.is_none()
     }
 
-    /// Where it is kept.
+    /// The data directory.
     pub(crate) fn data(&self) -> Result<PathBuf, String> {
         let variable = |name| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
         let shared = || variable("XDG_DATA_HOME").or_else(|| Some(variable("HOME")?.join(".local/share")));
         let folder = self.data.clone().or_else(|| Some(shared()?.join("tollgate")));
-        folder.ok_or_else(|| "there is no HOME to keep data in: say where with --data".to_owned())
+        folder.ok_or_else(|| "cannot choose a data directory because HOME is not set: pass --data".to_owned())
     }
 
-    /// Whether Kubernetes was asked for. None: wherever this is a pod.
+    /// The value of `--kubernetes`. `None` means on in a pod and off elsewhere.
     pub(crate) fn kubernetes(&self) -> Option<Switch> {
         self.kubernetes
     }
 
-    /// How many nodes should vote, if that is said.
+    /// The value of `--voters`, if given.
     pub(crate) fn voters(&self) -> Option<u8> {
-        self.voters.as_deref().map(|voters| voters.parse().expect("one of three numbers"))
+        self.voters.as_deref().map(|voters| voters.parse().expect("clap accepts only 1, 3 and 5"))
     }
 
-    /// What people call the node.
+    /// The node's name.
     pub(crate) fn node(&self) -> String {
         let machine = || std::fs::read_to_string("/proc/sys/kernel/hostname").ok();
         let named = self.node.clone().or_else(machine).map(|name| name.trim().to_owned());

@@ -1,16 +1,17 @@
-//! Values as people type them.
+//! Parsers for argument values.
 
 use std::time::Duration;
 
 use tollgate_runtime::clock;
 
-/// Files and editors end a secret with a line's end that is none of it.
-#[expect(clippy::unnecessary_wraps, reason = "clap wants it so")]
+/// Trims whitespace, because secrets copied from files often end with a newline.
+#[expect(clippy::unnecessary_wraps, reason = "clap value parsers must return a Result")]
 pub(super) fn secret(text: &str) -> Result<String, std::convert::Infallible> {
     Ok(text.trim().to_owned())
 }
 
-/// A time that is not nothing.
+/// Parses a non-zero duration. A bare number is in seconds.
 pub(super) fn some_seconds(text: &str) -> Result<Duration, &'static str> {
-    clock::seconds(text).and_then(|time| if time.is_zero() { Err("a duration above 0") } else { Ok(time) })
+    clock::seconds(text)
+        .and_then(|time| if time.is_zero() { Err("expected a duration above 0") } else { Ok(time) })
 }

@@ -1,19 +1,19 @@
-//! How long conversations are that a provider keeps: a request that goes on from an answer reads all that went before it, though
-//! none of it is in the request.
+//! Tracks the length of conversations that a provider stores. A request that continues from an earlier response uses
+//! the whole conversation as input, although the request does not contain it.
 
 use std::sync::{Mutex, PoisonError};
 
 use hashbrown::HashMap;
 
-/// Answers of one age; past it, those of the age before are forgotten.
+/// Max entries per generation. When the newer generation is full, it replaces the older one.
 const MOST: usize = 50_000;
 
-/// Tokens by the answer's id.
+/// Conversation length in tokens by response ID, in two generations.
 #[derive(Default)]
 pub(crate) struct Conversations(Mutex<[HashMap<Box<str>, u64>; 2]>);
 
 impl Conversations {
-    /// An answer has ended, and its conversation has so many tokens now.
+    /// Records the length of the conversation that ends with response `id`.
     pub(super) fn note(&self, id: &str, tokens: u64) {
         let mut ages = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if ages[0].len() >= MOST {
@@ -23,7 +23,7 @@ impl Conversations {
         ages[0].insert(id.into(), tokens);
     }
 
-    /// None: this node did not see it, or long ago.
+    /// Returns `None` if this node did not serve the response or has evicted it.
     pub(super) fn tokens(&self, id: &str) -> Option<u64> {
         let ages = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         ages.iter().find_map(|answers| answers.get(id).copied())

@@ -1,4 +1,4 @@
-//! What answers are like that a consumer gets of a model: learned from them, by all workers together.
+//! Response statistics per consumer and model, used to estimate the cost of requests. All workers share them.
 
 mod conversations;
 
@@ -10,27 +10,27 @@ use tollgate_ratelimit::answer::{Alike, Typical};
 
 use conversations::Conversations;
 
-/// Pairs of consumer and model that are remembered; past it, all are learned anew.
+/// Max consumer and model pairs. The statistics are cleared when this is reached.
 const MOST: usize = 10_000;
 
-/// See the file's purpose.
+/// The statistics for one consumer and model.
 #[derive(Clone)]
 pub(crate) struct Habits {
     own: Arc<Typical>,
-    /// How often the provider searched for answers when it was allowed to.
+    /// Number of searches per response, for requests that allowed searches.
     searches: Arc<Typical>,
     conversations: Arc<Conversations>,
     alike: Arc<Alike>,
-    /// What that knows the model by.
+    /// Hash of the model name, which identifies the model in `by_request_size`.
     mark: u64,
-    /// Of everybody's answers: also how fast they come, and how many tokens texts have.
+    /// The model's statistics across all consumers, including its token rate and tokens per byte.
     pub(crate) model: Arc<Typical>,
 }
 
-/// By consumer and model.
+/// Statistics keyed by consumer and model.
 type Pairs = HashMap<(String, String), Arc<Typical>>;
 
-/// All that is known.
+/// The statistics of all consumers and models.
 #[derive(Default)]
 pub(crate) struct AllHabits {
     typical: Mutex<Pairs>,
@@ -40,7 +40,7 @@ pub(crate) struct AllHabits {
 }
 
 impl AllHabits {
-    /// Of a consumer; an empty name is everybody's.
+    /// Returns the statistics for a consumer and model. The empty consumer name holds those of all consumers.
     pub(super) fn of(&self, consumer: &str, model: &str) -> Habits {
         let find = |pairs: &Mutex<Pairs>, consumer: &str| {
             let mut all = pairs.lock().unwrap_or_else(PoisonError::into_inner);
@@ -61,39 +61,39 @@ impl AllHabits {
 }
 
 impl Habits {
-    /// So long, or shorter, are this many of a thousand answers.
+    /// Returns a quantile of the response length in tokens, such as the median for 500.
     pub(crate) fn length(&self, thousandths: u64) -> Option<u64> {
         self.own.length(thousandths).or_else(|| self.model.length(thousandths))
     }
 
-    /// The longest answer to requests of so many bytes, where they are alike.
+    /// Returns the longest response to requests of a similar size, if enough were seen.
     pub(crate) fn length_alike(&self, request_bytes: usize) -> Option<u64> {
         self.alike.longest(self.mark, request_bytes as u64)
     }
 
-    /// So often, or less, the provider searches for this many of a thousand answers, if it may.
+    /// Returns a quantile of the number of searches per response, for requests that allow searches.
     pub(crate) fn searches(&self, thousandths: u64) -> Option<u64> {
         self.searches.length(thousandths)
     }
 
-    /// An answer has ended for which it was allowed to.
+    /// Records the number of searches of a response to a request that allowed them.
     pub(crate) fn learn_searches(&self, searches: u64) {
         self.searches.learn_length(searches, false);
     }
 
-    /// Tokens of the conversation that ends with this answer.
+    /// Returns the length in tokens of the conversation that ends with response `id`.
     pub(crate) fn conversation(&self, id: &str) -> Option<u64> {
         self.conversations.tokens(id)
     }
 
-    /// An answer of this name has ended, and a request may go on from it.
+    /// Records the length of the conversation that ends with response `id`, which a later request may continue.
     pub(crate) fn learn_conversation(&self, id: &str, tokens: u64) {
         self.conversations.note(id, tokens);
     }
 
-    /// An answer to a request of so many bytes has ended.
+    /// Records the length of a finished response.
     pub(crate) fn learn_length(&self, request_bytes: usize, tokens: u64, was_cut: bool) {
-        // As long as it may be, and as long as others like it: it was whole.
+        // A response that reached its limit counts as complete if similar requests got exactly this length.
         let was_cut = was_cut && self.length_alike(request_bytes) != Some(tokens);
         self.alike.learn(self.mark, request_bytes as u64, if was_cut { 2 * tokens } else { tokens });
         self.own.learn_length(tokens, was_cut);

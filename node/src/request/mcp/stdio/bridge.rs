@@ -1,5 +1,5 @@
-//! A program as a server of Streamable HTTP, on a socket that only this user reaches. It has no sessions: whichever node a client
-//! comes to, one process there serves it.
+//! Exposes a stdio MCP server as Streamable HTTP on a Unix socket that only the current user can access. There are no
+//! sessions: on each node, one process serves all clients.
 
 use std::convert::Infallible;
 use std::fs::{self, DirBuilder};
@@ -26,22 +26,22 @@ use crate::config::mcp_servers::{Program, folder};
 
 type Body = UnsyncBoxBody<Bytes, Infallible>;
 
-/// Between two starts of a program that ends; the pause grows up to the longer one.
+/// Min and max delay before a restart. The delay doubles after each failed start.
 const PAUSES: [Duration; 2] = [Duration::from_secs(1), Duration::from_mins(1)];
-/// The largest message of a client.
+/// Max size of a client message.
 const LARGEST: usize = 32 * 1024 * 1024;
 
-/// Runs a program and serves it, again and again.
+/// Runs and serves a stdio server, and restarts it whenever it exits.
 pub(super) async fn serve(program: Program) {
     let mut pause = PAUSES[0];
     loop {
         match once(&program).await {
             Ok(()) => {
-                tracing::warn!(server = %program.name, "the program has ended, and is started again");
+                tracing::warn!(server = %program.name, "stdio MCP server exited, restarting");
                 pause = PAUSES[0];
             }
             Err(error) => {
-                tracing::warn!(server = %program.name, %error, "the program does not serve");
+                tracing::warn!(server = %program.name, %error, "stdio MCP server failed to start");
                 pause = (pause * 2).min(PAUSES[1]);
             }
         }
@@ -51,13 +51,13 @@ pub(super) async fn serve(program: Program) {
 
 async fn once(program: &Program) -> Result<(), String> {
     let socket = program.socket();
-    // Another node on this machine may serve the same program: it is as good as an own one.
+    // Another node on this machine may already serve the same command. Use its socket while it does.
     while UnixStream::connect(&socket).await.is_ok() {
         tokio::time::sleep(PAUSES[0]).await;
     }
     let (process, _child) = Process::start(program).await?;
     let listener = bind(&socket).map_err(|error| format!("{}: {error}", socket.display()))?;
-    tracing::info!(server = %program.name, "a program serves tools");
+    tracing::info!(server = %program.name, "stdio MCP server started");
     let accept = async {
         loop {
             let Ok((stream, _)) = listener.accept().await else { return };
@@ -73,7 +73,7 @@ async fn once(program: &Program) -> Result<(), String> {
                     _ = connection.as_mut() => return,
                     () = process.ended() => connection.as_mut().graceful_shutdown(),
                 }
-                // The next request has to find the next process.
+                // Close the connection, so that the next request reaches the restarted process.
                 let _what_is_left_is_told = tokio::time::timeout(PAUSES[0], connection).await;
             });
         }
@@ -90,9 +90,9 @@ fn bind(socket: &Path) -> std::io::Result<UnixListener> {
     let folder = folder();
     DirBuilder::new().recursive(true).mode(0o700).create(&folder)?;
     let there = fs::symlink_metadata(&folder)?;
-    // What is closed to others, and where this user can write, is its own.
+    // A directory that is closed to others and writable by this user belongs to this user.
     if !there.is_dir() || there.permissions().mode() & 0o077 != 0 {
-        return Err(std::io::Error::other("its folder is open to others"));
+        return Err(std::io::Error::other("expected a socket directory that other users cannot access"));
     }
     let _nobody_answers_there = fs::remove_file(socket);
     UnixListener::bind(socket)
@@ -126,7 +126,7 @@ async fn answer(process: &Process, request: Request<Incoming>) -> Response<Body>
     match (message.kind(), &id) {
         (Kind::Request { method }, Some(id)) => match method.as_str() {
             "initialize" => return whole(StatusCode::OK, Message::result(id, &process.greeting)),
-            // It was greeted as one with sessions.
+            // The server was initialized with a session-based protocol version, which has no discovery.
             "server/discover" => {
                 let fault = Fault::unknown_method(method, true);
                 return whole(fault.status, fault.to_json(Some(id)));
@@ -152,7 +152,7 @@ async fn answer(process: &Process, request: Request<Incoming>) -> Response<Body>
         return stream(StreamBody::new(answers).boxed_unsync());
     }
     let answer = answers.recv().await;
-    whole(StatusCode::OK, answer.unwrap_or_else(|| ended("the program ended before it answered")))
+    whole(StatusCode::OK, answer.unwrap_or_else(|| ended("the MCP server exited before responding")))
 }
 
 fn event(data: Vec<u8>) -> Frame<Bytes> {

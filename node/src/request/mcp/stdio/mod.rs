@@ -1,5 +1,5 @@
-//! Servers of tools as other programs list them: `mcpServers`, JSON that most agents read. It stands for manifests; programs that
-//! it names run here, and are reached like any server ([`bridge`]).
+//! Runs the stdio MCP servers that are listed in `mcpServers` files. [`bridge`] exposes each one over HTTP, so that it
+//! is reached like any other MCP server.
 
 mod bridge;
 mod process;
@@ -13,10 +13,10 @@ use tokio::task::JoinHandle;
 use crate::config::mcp_servers::{Listed, Program};
 use crate::config::read_files_as_is;
 
-/// How often the files are looked at.
+/// Interval between reads of the files.
 const LOOK: Duration = Duration::from_secs(2);
 
-/// Runs the programs that these files name, as long as they name them. It never ends by itself.
+/// Starts and stops stdio servers to match the files. Never returns.
 pub(crate) async fn run(files: Vec<PathBuf>) {
     let mut running: BTreeMap<Program, JoinHandle<()>> = BTreeMap::new();
     loop {
@@ -28,7 +28,7 @@ pub(crate) async fn run(files: Vec<PathBuf>) {
         running.retain(|program, task| {
             let stays = wanted.contains(program);
             if !stays {
-                task.abort(); // Its process ends with it.
+                task.abort(); // This also kills the process.
             }
             stays
         });

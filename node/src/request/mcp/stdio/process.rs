@@ -1,5 +1,5 @@
-//! One program that speaks over its standard input and output, a message a line. All clients share it: their requests get numbers
-//! of their own on the way in.
+//! The child process of a stdio MCP server, which exchanges one JSON-RPC message per line. All clients share the
+//! process, so their request IDs are replaced by unique numbers.
 
 use std::process::Stdio;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -16,26 +16,26 @@ use tollgate_api::mcp::{Fault, Fields, Kind, Message, UNKNOWN_METHOD, WITH_SESSI
 
 use crate::config::mcp_servers::Program;
 
-/// The first start of a package may have to download it.
+/// Generous, because the first start may have to download a package.
 const GREETING: Duration = Duration::from_mins(2);
-/// Notices that a slow listener may fall behind by.
+/// Max notifications that a slow subscriber can lag behind.
 const NOTICES: usize = 256;
-/// Messages that wait for the program to read them.
+/// Capacity of the stdin queue and of each request's response channel.
 const WAITING: usize = 64;
 
 /// The node's environment holds the admin token and provider keys. A server inherits only what the official SDK passes on
-/// (`DEFAULT_INHERITED_ENV_VARS` in the Python package `mcp`), the locale, the time zone and the temporary folder.
+/// (`DEFAULT_INHERITED_ENV_VARS` in the Python package `mcp`), the locale, the time zone and the temporary directory.
 const INHERITED_VARIABLES: [&str; 10] =
     ["HOME", "LOGNAME", "PATH", "SHELL", "TERM", "USER", "LANG", "LC_ALL", "TZ", "TMPDIR"];
 
-/// A program that runs.
+/// A running stdio server.
 pub(super) struct Process {
     to: mpsc::Sender<Vec<u8>>,
     asked: Mutex<HashMap<u64, Asked>>,
     next: AtomicU64,
-    /// What it says to nobody in particular.
+    /// Notifications that do not belong to a request.
     pub(super) notices: broadcast::Sender<Vec<u8>>,
-    /// What it said of itself.
+    /// The server's `initialize` result.
     pub(super) greeting: Fields,
     ended: tokio::sync::watch::Sender<bool>,
 }
@@ -47,7 +47,7 @@ struct Asked {
 }
 
 impl Process {
-    /// Starts it, and greets it. It runs for as long as the child is kept.
+    /// Spawns and initializes the server. Dropping the returned `Child` kills it.
     pub(super) async fn start(program: &Program) -> Result<(Arc<Self>, Child), String> {
         let mut command = Command::new(&program.command);
         let inherited = INHERITED_VARIABLES.iter().filter_map(|name| Some((name, std::env::var_os(name)?)));
@@ -59,7 +59,7 @@ impl Process {
         let mut child = command.spawn().map_err(|error| format!("{}: {error}", program.command))?;
         let (stdin, stdout, stderr) = (child.stdin.take(), child.stdout.take(), child.stderr.take());
         let (Some(mut stdin), Some(stdout), Some(stderr)) = (stdin, stdout, stderr) else {
-            return Err("its input and output can't be had".to_owned());
+            return Err("cannot open the MCP server's standard streams".to_owned());
         };
         let (to, mut from) = mpsc::channel::<Vec<u8>>(WAITING);
         tokio::spawn(async move {
@@ -89,7 +89,7 @@ impl Process {
         };
         let mut lines = BufReader::new(stdout);
         let greeted = tokio::time::timeout(GREETING, process.greet(&mut lines)).await;
-        greeted.map_err(|_| "it does not answer".to_owned())??;
+        greeted.map_err(|_| "timed out waiting for the `initialize` response".to_owned())??;
         let process = Arc::new(process);
         tokio::spawn(Arc::clone(&process).listen(lines));
         Ok((process, child))
@@ -105,19 +105,19 @@ impl Process {
         loop {
             let mut line = String::new();
             match lines.read_line(&mut line).await {
-                Ok(0) | Err(_) => return Err("it ended before it answered".to_owned()),
+                Ok(0) | Err(_) => return Err("the MCP server exited before responding to `initialize`".to_owned()),
                 Ok(_) => {}
             }
             let Ok(message) = Message::read(line.as_bytes()) else { continue };
             if *message.kind() == Kind::Answer {
-                self.greeting = message.outcome().ok_or("it takes no session")?;
+                self.greeting = message.outcome().ok_or("the MCP server rejected `initialize`")?;
                 return self.say(br#"{"jsonrpc":"2.0","method":"notifications/initialized"}"#.to_vec()).await;
             }
         }
     }
 
     async fn say(&self, message: Vec<u8>) -> Result<(), String> {
-        self.to.send(message).await.map_err(|_| "it has ended".to_owned())
+        self.to.send(message).await.map_err(|_| "the MCP server has exited".to_owned())
     }
 
     async fn listen(self: Arc<Self>, mut lines: BufReader<ChildStdout>) {
@@ -132,7 +132,7 @@ impl Process {
             }
         }
         self.ended.send_replace(true);
-        self.all_asked().clear(); // Whoever waits is told by the end of its channel.
+        self.all_asked().clear(); // Closes the channels of all waiting requests.
     }
 
     async fn hear(&self, mut message: Message) {
@@ -150,7 +150,7 @@ impl Process {
                 let answer = if method == "ping" {
                     Message::result(id, &json!({}))
                 } else {
-                    Fault::new(http::StatusCode::OK, UNKNOWN_METHOD, "nobody can be asked here")
+                    Fault::new(http::StatusCode::OK, UNKNOWN_METHOD, "requests to the client are not supported")
                         .to_json(Some(id))
                 };
                 let _it_may_have_ended = self.say(answer).await;
@@ -173,10 +173,11 @@ impl Process {
         }
     }
 
-    /// Asks it something. Notices of progress come first, then the answer; a channel that ends without one says that the program did.
+    /// Sends a request. The channel yields progress notifications, then the response. It closes without a response if
+    /// the server exits.
     pub(super) async fn ask(&self, mut message: Message) -> Result<mpsc::Receiver<Vec<u8>>, String> {
         let number = self.next.fetch_add(1, Ordering::Relaxed);
-        let id = message.id().ok_or("it is no request")?.to_owned();
+        let id = message.id().ok_or("expected a request with an `id`")?.to_owned();
         let progress =
             message.params().object("_meta").and_then(|meta| Some(meta.get("progressToken")?.to_owned()));
         if progress.is_some() {
@@ -186,14 +187,14 @@ impl Process {
         let (to, answers) = mpsc::channel(WAITING);
         self.all_asked().insert(number, Asked { id, progress, to });
         if *self.ended.borrow() {
-            self.all_asked().remove(&number); // Nobody hears the answer any more.
-            return Err("the program has ended".to_owned());
+            self.all_asked().remove(&number); // The reader task has stopped.
+            return Err("the MCP server has exited".to_owned());
         }
         self.say(message.to_json()).await?;
         Ok(answers)
     }
 
-    /// Returns when the program has.
+    /// Completes when the server has exited.
     pub(super) async fn ended(&self) {
         let mut ended = self.ended.subscribe();
         let _the_sender_is_ours = ended.wait_for(|ended| *ended).await;
