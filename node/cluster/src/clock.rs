@@ -1,19 +1,19 @@
-//! The clock that leases run on: it does not stop while the machine sleeps, and nobody sets it.
+//! Clocks for leases and log entries. The lease clock keeps running during suspend and cannot be set.
 
 use std::sync::{Mutex, PoisonError};
 
 use rustix::time::{ClockId, clock_gettime};
 use tollgate_ratelimit::time::{NodeTime, Timestamp};
 
-/// Milliseconds since the machine was started.
+/// Milliseconds since boot.
 pub fn now() -> NodeTime {
     let now = clock_gettime(ClockId::Boottime);
     let (seconds, nanos) = (now.tv_sec.unsigned_abs(), now.tv_nsec.unsigned_abs());
     NodeTime(seconds * 1_000 + nanos / 1_000_000)
 }
 
-/// Milliseconds since 1970 by this machine's clock, but for jumps that it takes back. Where it is the leader's, it is what entries
-/// are stamped with; the ledger raises it where it ran backwards.
+/// Wall-clock time in Unix milliseconds, ignoring temporary jumps. The leader uses it to timestamp log entries. If it
+/// goes backwards, the ledger uses the previous timestamp instead.
 pub fn stamp() -> Timestamp {
     static STEADY: Mutex<Steady> = Mutex::new(Steady { offset_ms: None, strange: None });
     let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
@@ -23,19 +23,19 @@ pub fn stamp() -> Timestamp {
     Timestamp(at.unsigned_abs())
 }
 
-/// The wall clock, measured against the one that nobody sets: cluster time never goes back, so a clock that is an hour ahead for a
-/// moment would keep budgets closed for that hour.
+/// Filters wall-clock jumps by comparing with the boot clock. Cluster time never goes backwards, so a clock that is
+/// briefly one hour ahead would keep budgets closed for that hour.
 #[derive(Debug)]
 struct Steady {
-    /// What lies between the two clocks.
+    /// Wall-clock time minus boot-clock time.
     offset_ms: Option<i64>,
-    /// Another offset, and since when it is seen.
+    /// An offset that is not accepted yet, and the uptime at which it was first seen.
     strange: Option<(i64, i64)>,
 }
 
-/// Clocks are slewed by less than this between two looks.
+/// A larger change of the offset between two readings is a jump.
 const SLEW_MS: i64 = 500;
-/// A jump that stays this long was meant.
+/// A jump that lasts this long is treated as intentional.
 const MEANT_MS: i64 = 60_000;
 
 impl Steady {

@@ -1,5 +1,5 @@
-//! What operators see of a node's part in the cluster: gauges and totals that are read when somebody asks. What has to be
-//! measured where it happens is recorded there, under the names below.
+//! Cluster metrics of a node. Gauges and totals are read at scrape time. Other metrics are recorded where the event
+//! happens, and are only described here.
 
 use metrics::{counter, gauge};
 use openraft::Instant as _;
@@ -9,10 +9,8 @@ use crate::run::{Node, Wallets};
 use crate::wallet::NodeWalletStats;
 use crate::wallet::metric_names::{COMMIT, DENIED, FLUSH, GRANTED, RECALLED, ROUND_TRIP, WAIT};
 
-/// Records that the journal took.
 const RECORDS: &str = "tollgate.journal.records";
 
-/// Nodes of the cluster that nobody hears of.
 const MISSING: &str = "tollgate.gossip.missing";
 
 const TERM: &str = "tollgate.raft.term";
@@ -44,55 +42,55 @@ const BYTES: &str = "tollgate.journal.bytes";
 const FLUSHES: &str = "tollgate.journal.flushes";
 const FAILS: &str = "tollgate.journal.fails";
 
-/// Every name, and what it says.
+/// The name and help text of each metric.
 pub const DESCRIPTIONS: [(&str, &str); 43] = [
-    (COMMIT, "Seconds from a proposal of batches to its being applied, on the leader."),
-    (FLUSH, "Seconds that a flush of the journal took."),
-    (ROUND_TRIP, "Seconds from a batch to its answer."),
-    (WAIT, "Seconds that requests waited which had to wait for a lease."),
-    (GRANTED, "Leases that were granted to this node, or raised."),
-    (RECALLED, "Leases that this node was asked to give back in part."),
-    (DENIED, "What this node asked for and was not granted, by reason."),
-    (RECORDS, "Records that the journal took."),
-    (TERM, "Raft's term."),
+    (COMMIT, "Seconds from proposing batches to applying them (leader only)."),
+    (FLUSH, "Journal flush duration in seconds."),
+    (ROUND_TRIP, "Batch round-trip time in seconds."),
+    (WAIT, "Seconds spent waiting for a lease, for requests that had to wait."),
+    (GRANTED, "Leases granted to this node or increased."),
+    (RECALLED, "Leases partly recalled from this node."),
+    (DENIED, "Denied lease requests, by reason."),
+    (RECORDS, "Records written to the journal."),
+    (TERM, "The current Raft term."),
     (LEADS, "1 on the leader."),
-    (LEADER, "The leader's id; 0 where none is known."),
-    (VOTERS, "Nodes that vote."),
-    (LAST, "The last entry of this node's log."),
-    (APPLIED, "The last entry that was applied here."),
-    (SNAPSHOT, "The last entry in this node's newest snapshot."),
-    (LAG, "Entries in the log that are not applied here yet."),
-    (FOLLOWER_LAG, "Entries that a follower does not have yet; on the leader."),
-    (QUORUM_AGE, "Seconds since a majority was heard of; on the leader."),
-    (PROPOSED, "Entries that this node proposed for batches, as the leader."),
-    (CARRIED, "Batches in them."),
-    (SENT, "Batches that this node sent."),
-    (RESENT, "How often one was sent again."),
-    (ITEMS, "Items in the batches that were sent."),
-    (REJECTED, "Items that the ledger did not take: more than a few are a fault of ours."),
-    (RECONNECTS, "Ways to a leader that were opened."),
-    (LEASES, "Leases that this node has."),
-    (BUCKETS, "Buckets that this node knows."),
-    (HELD, "Held by running requests, in the units of their budgets."),
-    (FREE, "Leased and not held."),
-    (WAITING, "Requests that wait for a lease now."),
-    (WAITED, "Requests that had to wait for a lease."),
-    (REFUSED, "Requests that budgets refused."),
-    (BYTES, "Bytes of the journal's file."),
-    (FLUSHES, "Flushes of the journal."),
-    (gossiping::PEERS, "Nodes that are there, this one among them."),
-    (MISSING, "Nodes of the cluster that are not heard of."),
-    (gossiping::RESTARTS, "How often gossip had to be started again."),
-    (socket::SENT, "Gossip's datagrams that were sent."),
-    (socket::UNSENT, "Gossip's datagrams that could not be sent."),
-    (socket::RECEIVED, "Gossip's datagrams that were taken."),
-    (socket::DROPPED, "Datagrams on gossip's port that were dropped: strangers', repeated, too old."),
-    (REGIONAL, "1 while leases come from the region's own group."),
-    (FAILS, "1 while the journal takes no records."),
+    (LEADER, "The leader's ID, or 0 if unknown."),
+    (VOTERS, "Number of voters."),
+    (LAST, "Index of this node's last log entry."),
+    (APPLIED, "Index of the last applied entry."),
+    (SNAPSHOT, "Index of the last entry in the newest snapshot."),
+    (LAG, "Log entries not yet applied."),
+    (FOLLOWER_LAG, "Log entries not yet replicated to a follower (leader only)."),
+    (QUORUM_AGE, "Seconds since the last contact with a quorum (leader only)."),
+    (PROPOSED, "Raft entries that this node proposed for batches as leader."),
+    (CARRIED, "Batches in the Raft entries that this node proposed."),
+    (SENT, "Batches sent to the leader."),
+    (RESENT, "Batch retries."),
+    (ITEMS, "Items in sent batches."),
+    (REJECTED, "Items rejected by the ledger. More than a few indicate a bug in Tollgate."),
+    (RECONNECTS, "Connections opened to a leader."),
+    (LEASES, "Leases on this node."),
+    (BUCKETS, "Buckets known to this node."),
+    (HELD, "Amount reserved by in-flight requests, in budget units."),
+    (FREE, "Amount leased but not reserved."),
+    (WAITING, "Requests currently waiting for a lease."),
+    (WAITED, "Requests that waited for a lease."),
+    (REFUSED, "Requests refused by budgets."),
+    (BYTES, "Journal file size in bytes."),
+    (FLUSHES, "Journal flushes."),
+    (gossiping::PEERS, "Live nodes, including this one."),
+    (MISSING, "Cluster members that gossip does not report as live."),
+    (gossiping::RESTARTS, "Gossip restarts."),
+    (socket::SENT, "Gossip datagrams sent."),
+    (socket::UNSENT, "Gossip datagrams that could not be sent."),
+    (socket::RECEIVED, "Gossip datagrams accepted."),
+    (socket::DROPPED, "Gossip datagrams dropped as unauthenticated, replayed or too old."),
+    (REGIONAL, "1 while leases come from the regional group."),
+    (FAILS, "1 while journal writes fail."),
 ];
 
-/// Sets all gauges and totals to what they are now.
-#[expect(clippy::cast_precision_loss, reason = "gauges are floats; what is shown is far below 2^52")]
+/// Updates all gauges and totals to their current values.
+#[expect(clippy::cast_precision_loss, reason = "gauges are floats, and the values are far below 2^52")]
 pub fn observe(node: &Node, own: &Wallets) {
     let set = |name: &'static str, value: u64| gauge!(name).set(value as f64);
     let raft = node.metrics();

@@ -1,18 +1,19 @@
-//! Tollgate's nodes as one: consensus, membership, identity, and the store that all of them hold.
+//! The cluster layer of Tollgate: consensus, membership, identity and the replicated state.
 //!
 //! ```text
-//!  transport ──▶ raft ──▶ engine          a proposal is durable on a majority …
-//!                  └────▶ state           … and then applied, the same on every node
-//!                          └─▶ snapshots    so that the log may end somewhere
-//!  gossip ──▶ members ──▶ raft            who is there proposes who should be a voter
-//!  identity                               who may speak at all: cluster id, node id, certificates, join token
-//!  run                                    all of it put together: one node
-//!  wallet ──▶ transport ──▶ raft          what this node's requests spend, told to the leader
-//!  consensus                              one Raft group on this node: its log, its replica and its handlers
-//!  regional                               a second log in a large region, which lends to its nodes
+//!  transport ──▶ raft ──▶ engine          makes a proposal durable on a quorum …
+//!                  └────▶ state           … then applies it identically on every node
+//!                          └─▶ snapshots  allow the log to be compacted
+//!  gossip ──▶ members ──▶ raft            selects voters among the live nodes
+//!  identity                               authentication: cluster ID, node ID, certificates, join token
+//!  run                                    assembles the parts into a node
+//!  wallet ──▶ transport ──▶ raft          reports this node's spending to the leader
+//!  consensus                              one Raft group on this node: its log, replica and handlers
+//!  regional                               a second Raft group in a large region, which grants leases there
 //! ```
 //!
-//! A crate of its own so that openraft's generics are built once, and so that nothing here can depend on requests.
+//! This is a separate crate so that openraft's generics are compiled once, and so that it cannot depend on request
+//! handling.
 
 pub mod clock;
 mod consensus;

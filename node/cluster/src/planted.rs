@@ -1,16 +1,16 @@
-//! Deliberate faults of a whole node, for trials of real processes to prove that they can fail. A binary that was built with the
-//! feature `planted-faults` has the one that `TOLLGATE_PLANTED_FAULT` names: one of these, or one of the quota core's. Without the
-//! feature all of this is the constant `false`.
+//! Deliberate node-level faults, used to prove that the multi-process tests can fail. A binary built with the
+//! `planted-faults` feature enables the fault named by `TOLLGATE_PLANTED_FAULT`, from this module or from the quota
+//! core. Without the feature, every check is the constant `false`.
 
 /// Whether this build contains the faults.
 pub const COMPILED_IN: bool = cfg!(feature = "planted-faults");
 
-/// A guard that can be taken away.
+/// A fault that disables one safeguard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Planted {
-    /// A change of settings is acknowledged before it is written.
+    /// A configuration change is acknowledged before it is written.
     AcknowledgedEarly,
-    /// A read that is promised to be current is not compared with the leader.
+    /// A linearizable read skips the check with the leader.
     StaleRead,
 }
 
@@ -18,7 +18,7 @@ pub enum Planted {
 static NAMED: std::sync::LazyLock<String> =
     std::sync::LazyLock::new(|| std::env::var("TOLLGATE_PLANTED_FAULT").unwrap_or_default());
 
-/// Plants what the environment names in the quota core, if it is a fault of it.
+/// Enables the fault named by the environment, if it belongs to the quota core.
 #[cfg(feature = "planted-faults")]
 pub(crate) fn plant() {
     use tollgate_ratelimit::fault;
@@ -27,17 +27,17 @@ pub(crate) fn plant() {
     }
 }
 
-/// Nothing is planted.
+/// Does nothing in this build.
 #[cfg(not(feature = "planted-faults"))]
 pub(crate) const fn plant() {}
 
-/// Whether this guard is taken away.
+/// Whether this fault is enabled.
 #[cfg(feature = "planted-faults")]
 pub fn planted(fault: Planted) -> bool {
     format!("{fault:?}") == *NAMED
 }
 
-/// Whether this guard is taken away: never.
+/// Whether this fault is enabled. Always `false` in this build.
 #[cfg(not(feature = "planted-faults"))]
 pub const fn planted(_fault: Planted) -> bool {
     false

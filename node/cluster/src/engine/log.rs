@@ -1,4 +1,4 @@
-//! The log, for whoever reads it or writes to it.
+//! The handle used to read and write the log.
 
 use std::io;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use super::queue::{self, Ask, Job, Queue, State};
 use super::writer::Done;
 use super::{Record, Slot};
 
-/// A log whose engine is owned by a [writer](super::writer). Clones are the same log.
+/// A handle to a log whose engine is owned by a [writer](super::writer). Clones share the same log.
 #[derive(Clone)]
 pub struct Log {
     queue: Arc<Queue>,
@@ -22,13 +22,13 @@ impl Log {
         Self { queue, appended: Arc::default() }
     }
 
-    /// Bytes of entries since the log was opened.
+    /// Total bytes of entries appended since the log was opened.
     pub fn appended_bytes(&self) -> u64 {
         self.appended.load(Ordering::Relaxed)
     }
 
-    /// Appends entries that follow the last one. They can be read when this returns; `done` is told when they are durable, on
-    /// the writer's thread.
+    /// Appends entries after the last one. They are readable when this returns. `done` is called on the writer thread
+    /// once they are durable.
     pub async fn append(&self, entries: Vec<Record>, done: Done) -> io::Result<()> {
         let bytes: usize = entries.iter().map(|record| record.body.len()).sum();
         self.appended.fetch_add(bytes as u64, Ordering::Relaxed);
@@ -42,7 +42,7 @@ impl Log {
         self.ask(bytes, job).await
     }
 
-    /// Drops every entry after `last`; all of them for None.
+    /// Removes all entries after `last`, or all entries if it is `None`.
     pub async fn truncate_after(&self, last: Option<u64>) -> io::Result<()> {
         let job = |state: &mut State| {
             state.tail.truncate_after(last);
@@ -55,7 +55,7 @@ impl Log {
         self.ask(0, job).await
     }
 
-    /// Drops every entry up to and with `last`.
+    /// Removes all entries up to and including `last`.
     pub async fn purge(&self, last: u64) -> io::Result<()> {
         let job = |state: &mut State| {
             state.tail.purge(last);
@@ -66,7 +66,7 @@ impl Log {
         self.ask(0, job).await
     }
 
-    /// Keeps a value; it is durable when this returns.
+    /// Stores a value, which is durable when this returns.
     pub async fn save(&self, slot: Slot, value: Vec<u8>) -> io::Result<()> {
         let (told, outcome) = oneshot::channel();
         let done: Done = Box::new(move |result| drop(told.send(result)));
@@ -74,17 +74,17 @@ impl Log {
         outcome.await.unwrap_or_else(|_| Err(queue::gone()))
     }
 
-    /// Keeps a value that becomes durable with whatever is synced next, or when the log comes to rest.
+    /// Stores a value, which becomes durable with the next sync or when the log becomes idle.
     pub async fn note(&self, slot: Slot, value: Vec<u8>) -> io::Result<()> {
         self.put(slot, value, None).await
     }
 
-    /// What was kept last, durable or not.
+    /// Returns the latest value of a slot, even if it is not durable yet.
     pub fn read(&self, slot: Slot) -> io::Result<Option<Vec<u8>>> {
         Ok(self.queue.open()?.slots.get(&slot).cloned())
     }
 
-    /// Entries from `first` on to without `end`, as they are now, in order, none missing; fewer where the log begins or ends.
+    /// Returns the current entries in `first..end`, in order and without gaps. The range is clamped to the log.
     pub async fn entries(&self, first: u64, end: u64) -> io::Result<Vec<Record>> {
         let (older, newer) = {
             let mut state = self.queue.open()?;
@@ -105,22 +105,22 @@ impl Log {
         Ok(entries)
     }
 
-    /// The first and the last index that there is.
+    /// The first and last index in the log.
     pub fn range(&self) -> io::Result<Option<(u64, u64)>> {
         Ok(self.queue.open()?.range)
     }
 
-    /// Why the log takes nothing any more; None while it does.
+    /// The reason why the log rejects operations, or `None` while it is usable.
     pub fn failure(&self) -> Option<io::Error> {
         self.queue.open().err()
     }
 
-    /// How many jobs wait for the writer.
+    /// The number of jobs waiting for the writer.
     pub fn queued(&self) -> usize {
         self.queue.state().jobs.len()
     }
 
-    /// Waits until the writer has something to do. For who calls [`Writer::turn`](super::writer::Writer::turn) himself.
+    /// Waits until the writer has work. For callers that drive `Writer::run_batch` themselves.
     pub async fn asked(&self) {
         self.queue.asked.notified().await;
     }
@@ -133,14 +133,14 @@ impl Log {
         self.ask(0, job).await
     }
 
-    /// Leaves a job, once there is room. What it changes can be seen from then on.
+    /// Queues a job once there is capacity. Its changes are visible to readers from then on.
     async fn ask(&self, bytes: usize, job: impl FnOnce(&mut State) -> (Ask, Option<Done>)) -> io::Result<()> {
         let units = queue::units(bytes);
         if self.queue.room.available_permits() < units as usize {
-            // There may be nothing in the queue that anyone waits for.
+            // Wake the writer: the queue may be full of jobs that did not wake it.
             self.queue.asked.notify_one();
         }
-        // Closed where the log is, which is told below.
+        // The semaphore is closed only if the log is closed or has failed, which is reported below.
         if let Ok(room) = self.queue.room.acquire_many(units).await {
             room.forget();
         }

@@ -1,13 +1,13 @@
-//! The log in memory, over a disk that remembers what was synced: for the simulator, where power is cut.
+//! An in-memory log on a simulated disk that tracks what was synced. The simulator uses it to test power loss.
 //!
 //! ```text
 //!  MemoryEngine ──append, put, …──▶ unsynced changes ──sync──▶ durable
 //!                                        │
-//!                                      crash(kept): the first `kept` of them reached the disk, the others are gone
+//!                                      crash(kept): the first `kept` changes survive, the rest are lost
 //! ```
 //!
-//! Deterministic: no clock, no thread, no order but the caller's. An engine that was opened before a crash is a part of the
-//! machine that is gone, and refuses everything.
+//! Deterministic: it uses no clock and no threads. An engine that was opened before a crash fails every later
+//! operation.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -15,7 +15,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::{LogEngine, Record, Slot};
 
-/// A disk that outlives the engines on it. Clones are the same disk.
+/// A simulated disk that outlives its engines. Clones share the same disk.
 #[derive(Clone, Debug, Default)]
 pub struct MemoryDisk {
     platter: Arc<Mutex<Platter>>,
@@ -25,23 +25,23 @@ pub struct MemoryDisk {
 struct Platter {
     durable: Image,
     unsynced: Vec<Change>,
-    /// How often power was cut.
+    /// The number of simulated power losses.
     crashes: u64,
     failing: bool,
     #[cfg(feature = "planted-faults")]
     late: Option<usize>,
 }
 
-/// What a reader of the disk sees.
+/// The contents of the disk as a reader sees them.
 #[derive(Clone, Debug, Default)]
 struct Image {
     entries: BTreeMap<u64, Vec<u8>>,
-    /// Up to where entries were purged.
+    /// The last purged index.
     purged: Option<u64>,
     slots: BTreeMap<Slot, Vec<u8>>,
 }
 
-/// The smallest that reaches a disk whole.
+/// The unit that is written atomically.
 #[derive(Clone, Debug)]
 enum Change {
     Append(Record),
@@ -51,7 +51,7 @@ enum Change {
 }
 
 impl MemoryDisk {
-    /// An engine on what the disk holds. Whoever opens a second one while the first is in use mixes two logs.
+    /// Opens an engine on the disk's contents. Using two engines at the same time mixes their logs.
     pub fn open(&self) -> MemoryEngine {
         let platter = self.platter();
         let mut now = platter.durable.clone();
@@ -59,12 +59,12 @@ impl MemoryDisk {
         MemoryEngine { now, boot: platter.crashes, disk: self.clone(), failed: false }
     }
 
-    /// How many changes a crash could drop. An entry is a change of its own.
+    /// The number of changes that a crash could lose. Each entry is one change.
     pub fn unsynced(&self) -> usize {
         self.platter().unsynced.len()
     }
 
-    /// Cuts the power. Of the changes that were not synced, the first `kept` had reached the disk.
+    /// Simulates a power loss. Only the first `kept` unsynced changes survive.
     pub fn crash(&self, kept: usize) {
         let mut platter = self.platter();
         platter.make_durable(kept);
@@ -76,12 +76,12 @@ impl MemoryDisk {
         }
     }
 
-    /// From now on every sync fails: the disk is full, or broken. What was not synced stays so.
+    /// Makes every later sync fail, as on a full or broken disk. Unsynced changes stay unsynced.
     pub fn fail(&self) {
         self.platter().failing = true;
     }
 
-    /// Plants a fault: a sync returns before its changes are durable, which they become with the next one.
+    /// Plants a fault: a sync returns before its changes are durable. They become durable with the next sync.
     #[cfg(feature = "planted-faults")]
     pub fn acknowledge_before_durable(&self) {
         self.platter().late = Some(0);
@@ -143,9 +143,9 @@ impl Image {
 #[derive(Debug)]
 pub struct MemoryEngine {
     disk: MemoryDisk,
-    /// Durable and unsynced together: what a reader of this engine sees.
+    /// Durable and unsynced changes combined, as readers of this engine see them.
     now: Image,
-    /// The crash count that this engine knows.
+    /// The disk's crash count when this engine was opened.
     boot: u64,
     failed: bool,
 }
@@ -162,10 +162,10 @@ impl MemoryEngine {
     fn alive(&self) -> io::Result<MutexGuard<'_, Platter>> {
         let platter = self.disk.platter();
         if platter.crashes != self.boot {
-            return Err(io::Error::new(io::ErrorKind::BrokenPipe, "the machine of this engine has crashed"));
+            return Err(io::Error::new(io::ErrorKind::BrokenPipe, "the simulated machine has crashed"));
         }
         if self.failed {
-            return Err(io::Error::other("the log has failed before"));
+            return Err(io::Error::other("the log failed earlier"));
         }
         Ok(platter)
     }
@@ -176,7 +176,7 @@ impl LogEngine for MemoryEngine {
         for record in entries {
             if let Some(last) = self.now.last().filter(|last| last.checked_add(1) != Some(record.index)) {
                 self.failed = true;
-                let what = format!("an entry after {last} was expected, {} came", record.index);
+                let what = format!("expected the entry after {last}, got entry {}", record.index);
                 return Err(io::Error::new(io::ErrorKind::InvalidInput, what));
             }
             self.change(&Change::Append(record.clone()))?;

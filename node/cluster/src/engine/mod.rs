@@ -1,4 +1,4 @@
-//! Where the Raft log lies: what an engine must promise, whatever it is made of.
+//! Storage for the Raft log: the engine interface and its implementations.
 
 use std::io;
 
@@ -9,51 +9,51 @@ pub mod sled;
 mod tail;
 pub mod writer;
 
-/// A log on some disk. One thread owns it: calls come one after the other, and each is a group of what was asked meanwhile.
+/// Log storage, owned by a single thread. Calls are sequential, and each may cover a batch of queued operations.
 ///
-/// Nothing is durable before [`sync`](Self::sync) has returned. An error of `sync` is final: what it left on the disk is not
-/// known, and asking again would not tell.
+/// Nothing is durable until [`sync`](Self::sync) returns. A `sync` error is permanent: the state of the disk is
+/// unknown, and a retry would not reveal it.
 pub trait LogEngine: Send + 'static {
-    /// Appends entries. The first one's index follows the last one's or what was purged; in a log that never held any, it is
-    /// any.
+    /// Appends entries. The first index must follow the last stored or purged index. A log that has never had entries
+    /// accepts any index.
     fn append(&mut self, entries: &[Record]) -> io::Result<()>;
 
-    /// Drops every entry after `last`; all of them for None.
+    /// Removes all entries after `last`, or all entries if it is `None`.
     fn truncate_after(&mut self, last: Option<u64>) -> io::Result<()>;
 
-    /// Drops every entry up to and with `last`. They may stay on the disk for a while, but are not read again.
+    /// Removes all entries up to and including `last`. They may stay on disk for a while, but are never read again.
     fn purge(&mut self, last: u64) -> io::Result<()>;
 
-    /// Keeps a small value beside the log: the vote, what was committed, what was purged.
+    /// Stores a small metadata value: the vote, or the last committed or purged entry.
     fn put(&mut self, slot: Slot, value: &[u8]) -> io::Result<()>;
 
-    /// What was kept.
+    /// Returns the value stored in a slot.
     fn read(&self, slot: Slot) -> io::Result<Option<Vec<u8>>>;
 
-    /// Entries from `first` on to without `end`, in order, none missing. Fewer only where the log ends.
+    /// Returns the entries in `first..end`, in order and without gaps. Returns fewer only if the log ends first.
     fn entries(&self, first: u64, end: u64) -> io::Result<Vec<Record>>;
 
-    /// The first and the last index that there is.
+    /// The first and last index in the log.
     fn range(&self) -> io::Result<Option<(u64, u64)>>;
 
-    /// Makes all of it survive a power cut. Asked again when nothing has changed since, an engine does what need not be done
-    /// with each group.
+    /// Makes all changes durable. If nothing has changed since the last call, the engine does its periodic housekeeping
+    /// instead.
     fn sync(&mut self) -> io::Result<()>;
 }
 
-/// An entry as it lies on the disk.
+/// A serialized log entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
-    /// Its place in the log.
+    /// The log index.
     pub index: u64,
-    /// What it says. The engine adds a checksum and the link to the entry before it.
+    /// The payload. The engine adds a checksum and a link to the previous entry.
     pub body: Vec<u8>,
 }
 
-/// Small values beside the log.
+/// Keys of the metadata stored with the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Slot {
-    /// Whom this node voted for, in which term.
+    /// The candidate that this node voted for, and the term.
     Vote,
     /// The last entry that is known to be committed.
     Committed,

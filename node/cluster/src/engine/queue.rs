@@ -1,5 +1,5 @@
-//! Where jobs for the writer are left, and what can be told without the engine. Behind one lock, which is held for moments
-//! and never over a call of the engine.
+//! The writer's job queue, and the state that can be read without the engine. One lock protects both. It is held only
+//! briefly, and never during an engine call.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -11,18 +11,19 @@ use super::tail::Tail;
 use super::writer::Done;
 use super::{LogEngine, Record, Slot};
 
-/// What may wait: a unit for each job and for each KiB of entries. Small enough that all of it is in the tail.
+/// Queue capacity: one unit per job plus one per KiB of entries. Small enough that all queued entries fit in the tail
+/// cache.
 const ROOM: u32 = 32 << 10;
 const UNIT_BYTES: usize = 1 << 10;
 
-/// Between those who ask and the one who writes.
+/// State shared by the log handles and the writer.
 pub(super) struct Queue {
     state: Mutex<State>,
     pub(super) asked: Notify,
     pub(super) room: Semaphore,
 }
 
-/// What was asked, and what the log is once all of that is done.
+/// The pending jobs, and the state that the log will have once they are done.
 pub(super) struct State {
     pub(super) jobs: Vec<Job>,
     pub(super) tail: Tail,
@@ -34,7 +35,7 @@ pub(super) struct State {
 
 pub(super) struct Job {
     pub(super) ask: Ask,
-    /// Told when the job is durable.
+    /// Called when the job is durable.
     pub(super) done: Option<Done>,
     pub(super) units: u32,
 }
@@ -47,7 +48,7 @@ pub(super) enum Ask {
     Read { first: u64, end: u64, answer: oneshot::Sender<io::Result<Vec<Record>>> },
 }
 
-/// How much room a job with this many bytes takes.
+/// The capacity units used by a job of this size.
 pub(super) fn units(bytes: usize) -> u32 {
     u32::try_from(1 + bytes / UNIT_BYTES).unwrap_or(ROOM).min(ROOM)
 }
@@ -68,11 +69,11 @@ impl Queue {
     }
 
     pub(super) fn state(&self) -> MutexGuard<'_, State> {
-        // Nothing that is done under this lock can panic halfway.
+        // No code under this lock can panic in the middle of an update.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The state of a log that takes something.
+    /// Locks the state. Fails if the log is closed or has failed.
     pub(super) fn open(&self) -> io::Result<MutexGuard<'_, State>> {
         let state = self.state();
         state.failed()?;
@@ -81,10 +82,10 @@ impl Queue {
 }
 
 impl State {
-    /// Remembers the first failure.
+    /// Records the first failure.
     pub(super) fn fail(&mut self, error: &io::Error) {
         if self.failure.is_none() {
-            tracing::error!(%error, "the log has failed: nothing more is written");
+            tracing::error!(%error, "the Raft log failed and accepts no more writes");
             self.failure = Some((error.kind(), error.to_string()));
         }
     }
@@ -97,7 +98,7 @@ impl State {
     }
 }
 
-/// An error for one more who waits.
+/// Copies an error for another waiter, because `io::Error` is not `Clone`.
 pub(super) fn copy(error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), error.to_string())
 }

@@ -1,15 +1,16 @@
-//! The newest entries, in memory: followers and the state machine read these, and need not wait for a disk that syncs.
+//! An in-memory cache of the newest entries, so that followers and the state machine can read them without waiting for
+//! a disk sync.
 
 use std::collections::VecDeque;
 
 use super::Record;
 
-/// Bytes of bodies that are kept; more than the queue before the engine takes, so that what is not synced is here.
+/// Cache size. It exceeds the writer's queue capacity, so all unsynced entries are cached.
 const KEPT_BYTES: usize = 64 << 20;
-/// What an entry costs beside its body.
+/// Memory overhead per entry, in addition to its body.
 const ENTRY_BYTES: usize = 64;
 
-/// A run of entries up to the log's end.
+/// Consecutive entries up to the end of the log.
 #[derive(Debug, Default)]
 pub(super) struct Tail {
     entries: VecDeque<Record>,
@@ -17,7 +18,7 @@ pub(super) struct Tail {
 }
 
 impl Tail {
-    /// Takes new entries, and lets go of the oldest.
+    /// Adds entries, evicting the oldest if the cache is full.
     pub(super) fn append(&mut self, entries: &[Record]) {
         for record in entries {
             self.bytes += ENTRY_BYTES + record.body.len();
@@ -28,7 +29,7 @@ impl Tail {
         }
     }
 
-    /// Drops what comes after an entry.
+    /// Removes all entries after `last`.
     pub(super) fn truncate_after(&mut self, last: Option<u64>) {
         while let Some(record) =
             self.entries.pop_back_if(|record| last.is_none_or(|last| record.index > last))
@@ -37,21 +38,22 @@ impl Tail {
         }
     }
 
-    /// Drops entries up to one.
+    /// Removes all entries up to and including `last`.
     pub(super) fn purge(&mut self, last: u64) {
         while self.entries.front().is_some_and(|record| record.index <= last) {
             self.shift();
         }
     }
 
-    /// What of `first..end` is here: an end part of it, since the log goes on to nowhere else.
+    /// Returns the cached entries in `first..end`. The cache reaches the end of the log, so only older entries can be
+    /// missing.
     pub(super) fn entries(&self, first: u64, end: u64) -> Vec<Record> {
         let begin = self.entries.partition_point(|record| record.index < first);
         let stop = self.entries.partition_point(|record| record.index < end);
         self.entries.range(begin..stop.max(begin)).cloned().collect()
     }
 
-    /// The first index that is here.
+    /// The first cached index.
     pub(super) fn first(&self) -> Option<u64> {
         self.entries.front().map(|record| record.index)
     }

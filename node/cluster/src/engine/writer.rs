@@ -1,23 +1,23 @@
-//! One writer owns the engine; everyone else asks it through a queue.
+//! The log writer. It owns the engine, and all other code sends it jobs through a queue.
 //!
 //! ```text
-//!  Log (clones) ──append, save, purge, …──▶ queue ──turn──▶ engine ──sync──▶ all who wait are told
+//!  Log (clones) ──append, save, purge, …──▶ queue ──batch─▶ engine ──sync──▶ callbacks
 //!       │                                     ▲
-//!       └──entries──▶ tail, in memory ── older ones ─┘
+//!       └──entries──▶ tail cache ───── older entries ─┘
 //! ```
 //!
-//! A turn takes all that queued up while the one before synced: one group, one sync, then all callbacks. Votes go the same
-//! way as entries, so nothing overtakes. What nobody waits for (a truncation, a purge, what was committed) is written with
-//! the next group, and synced when the log comes to rest at the latest.
+//! Each batch takes all jobs that were queued during the previous sync, writes them, syncs once and then runs the
+//! callbacks. Votes use the same queue as entries, so order is preserved. Jobs without a callback (truncation, purge,
+//! the commit index) are written with the next batch, and synced at the latest when the log becomes idle.
 //!
-//! Entries can be read as soon as [`Log::append`] returns. The newest are in memory; for older ones the engine is asked in
-//! order, which takes no longer than the sync that runs at that moment.
+//! Entries are readable as soon as [`Log::append`] returns. The newest are cached in memory. Reads of older entries go
+//! through the queue, and wait at most for the sync in progress.
 //!
-//! An error of the engine is final. Everyone who waits and everyone who comes later is told of it, and no sync is tried
-//! again: after a failed one the kernel may have dropped the pages, and a second would succeed without them.
+//! An engine error is permanent, and is returned to all waiting and future callers. A failed sync is never retried: the
+//! kernel may have dropped the dirty pages, so a second sync would succeed without them.
 //!
-//! [`Writer::turn`] is all there is to it, with no thread and no clock, so that a simulator can call it when its disk is
-//! done. [`start`] runs it on a thread.
+//! `Writer::run_batch` uses no thread and no clock, so a simulator can call it when its simulated disk is ready.
+//! [`start`] runs it on a thread.
 
 use std::io;
 use std::mem;
@@ -30,29 +30,29 @@ use super::LogEngine;
 pub use super::log::Log;
 use super::queue::{Ask, Job, Queue, copy, gone};
 
-/// How long nothing is asked until the log is at rest.
+/// The log is idle after this long without a job.
 const REST: Duration = Duration::from_millis(500);
-/// How often an engine is asked under load to do what it does rarely.
+/// How often the engine does its housekeeping under load.
 const HOUSEKEEPING: Duration = Duration::from_secs(1);
 
-/// Is told when something is durable, or never will be.
+/// Called when a job has become durable or has failed.
 pub type Done = Box<dyn FnOnce(io::Result<()>) + Send>;
 
-/// The one who owns the engine.
+/// Owns the engine and executes queued jobs.
 pub struct Writer {
     engine: Box<dyn LogEngine>,
     queue: Arc<Queue>,
-    /// Something was written since the last sync.
+    /// Whether anything was written since the last sync.
     unsynced: bool,
 }
 
-/// A thread with a [`Writer`]. Dropping it stops the log: what was asked is written and synced, and the engine is closed.
+/// A thread that runs a [`Writer`]. Dropping it writes and syncs the queued jobs, then closes the engine.
 pub struct WriterThread {
     queue: Arc<Queue>,
     thread: Option<JoinHandle<()>>,
 }
 
-/// A log on an engine, with a thread of its own.
+/// Creates a log whose writer runs on a dedicated thread.
 pub fn start(engine: impl LogEngine) -> io::Result<(Log, WriterThread)> {
     let (log, writer) = over(engine)?;
     let queue = writer.queue.clone();
@@ -62,7 +62,7 @@ pub fn start(engine: impl LogEngine) -> io::Result<(Log, WriterThread)> {
     Ok((log, WriterThread { queue, thread: Some(thread) }))
 }
 
-/// A log on an engine, and the writer that makes it move, for an owner who calls [`Writer::turn`].
+/// Creates a log and its writer. The caller drives the writer with `Writer::run_batch`.
 pub fn over(engine: impl LogEngine) -> io::Result<(Log, Writer)> {
     let queue = Arc::new(Queue::over(&engine)?);
     let writer = Writer { engine: Box::new(engine), queue: queue.clone(), unsynced: false };
@@ -70,7 +70,7 @@ pub fn over(engine: impl LogEngine) -> io::Result<(Log, Writer)> {
 }
 
 impl Writer {
-    /// Takes what was asked so far as one group: writes it, and syncs once if anyone waits for that.
+    /// Writes all queued jobs as one batch, and syncs once if any of them has a callback.
     pub fn turn(&mut self) {
         let jobs = mem::take(&mut self.queue.state().jobs);
         let (mut units, mut asks, mut waiting) = (0, Vec::new(), Vec::new());
@@ -90,11 +90,10 @@ impl Writer {
         }
     }
 
-    /// Makes all durable that was written, and lets the engine do what it does rarely. For when nothing has been asked for a
-    /// while.
+    /// Writes and syncs all queued jobs, then runs the engine's housekeeping. Call this when the log is idle.
     pub fn rest(&mut self) {
         self.turn();
-        // Whoever comes next is told of an error.
+        // An error is stored and returned to the next caller.
         drop(self.guarded(Writer::sync));
         self.keep_house();
     }
@@ -137,7 +136,7 @@ impl Writer {
             Ask::Read { first, end, answer } => {
                 let entries = self.engine.entries(first, end);
                 let outcome = entries.as_ref().map(drop).map_err(copy);
-                // Whoever has gone meanwhile needs no answer.
+                // The reader may have been cancelled.
                 drop(answer.send(entries));
                 outcome
             }
@@ -158,14 +157,14 @@ impl Writer {
         }
     }
 
-    /// Does something with the engine, unless it has failed before. An engine that panics has failed.
+    /// Runs `work` unless the engine has already failed. A panic counts as a failure.
     fn guarded(&mut self, work: impl FnOnce(&mut Self) -> io::Result<()>) -> io::Result<()> {
         self.queue.state().failed()?;
         let outcome = catch_unwind(AssertUnwindSafe(|| work(self)))
-            .unwrap_or_else(|_| Err(io::Error::other("the log's engine panicked")));
+            .unwrap_or_else(|_| Err(io::Error::other("the log engine panicked")));
         if let Err(error) = &outcome {
             self.queue.state().fail(error);
-            // Nobody waits for room in a log that takes nothing.
+            // Wake the callers that wait for queue capacity.
             self.queue.room.close();
         }
         outcome
@@ -191,7 +190,7 @@ impl Drop for WriterThread {
         self.queue.state().closed = true;
         self.queue.asked.notify_one();
         if self.thread.take().is_some_and(|thread| thread.join().is_err()) {
-            tracing::error!("the log's thread panicked");
+            tracing::error!("the log writer thread panicked");
         }
     }
 }

@@ -1,16 +1,15 @@
-//! chitchat's messages as bytes, and back.
+//! Serializes and deserializes chitchat messages.
 //!
-//! chitchat 0.13 keeps its wire format to itself: only its own UDP socket reads and writes it. So one of those is bound to loopback and
-//! talks to a plain socket beside it, and nothing else: what it is told to send comes out there as bytes, and bytes that are put in
-//! there come out of it as a message.
+//! The wire format of chitchat 0.13 is private: only its own UDP socket can read and write it. The codec therefore
+//! binds a chitchat socket and a plain socket to loopback, and passes each message between the two.
 //!
 //! ```text
 //!  message ──▶ chitchat's socket ──▶ plain socket ──▶ bytes      (encode)
 //!  message ◀── chitchat's socket ◀── plain socket ◀── bytes      (feed, take)
 //! ```
 //!
-//! The kernel is part of it: the plain socket is connected and hears nobody else, and what chitchat's socket hears from anyone but the
-//! plain one is dropped. Another process of this machine could only fill its queue, which loses datagrams, as any network does.
+//! The plain socket is connected, so the kernel filters out other senders. The chitchat socket drops messages from any
+//! other address. Another local process can only fill its receive queue, which causes ordinary packet loss.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -18,18 +17,18 @@ use std::time::Duration;
 
 use anyhow::Context;
 use chitchat::ChitchatEnvelope;
-use chitchat::transport::{Socket, UdpSocket as Chitchats};
+use chitchat::transport::{Socket, UdpSocket as ChitchatSocket};
 use tokio::net::UdpSocket;
 use tokio::time::timeout;
 
-/// Longer than the kernel needs by far. Past it the datagram was lost, or was no message of chitchat's.
+/// Far longer than a loopback transfer takes. On timeout, the datagram was lost or was not a chitchat message.
 const PATIENCE: Duration = Duration::from_millis(200);
-/// More than a datagram carries.
+/// Larger than any UDP payload.
 const DATAGRAM_MOST: usize = 65_536;
 
-/// The two sockets.
+/// The pair of loopback sockets.
 pub(super) struct Codec {
-    chitchats: Chitchats,
+    chitchats: ChitchatSocket,
     pub(super) chitchats_at: SocketAddr,
     plain: UdpSocket,
     plain_at: SocketAddr,
@@ -39,15 +38,16 @@ pub(super) struct Codec {
 impl Codec {
     pub(super) async fn open() -> anyhow::Result<Self> {
         let anywhere = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
-        let chitchats = Chitchats::open(anywhere).await?;
+        let chitchats = ChitchatSocket::open(anywhere).await?;
         let chitchats_at = chitchats.local_addr()?;
-        let plain = UdpSocket::bind(anywhere).await.context("binding gossip's codec to loopback")?;
+        let plain = UdpSocket::bind(anywhere).await.context("binding the gossip codec to loopback")?;
         let plain_at = plain.local_addr()?;
-        plain.connect(chitchats_at).await.context("connecting gossip's codec")?;
+        plain.connect(chitchats_at).await.context("connecting the gossip codec")?;
         Ok(Self { chitchats, chitchats_at, plain, plain_at, buffer: vec![0; DATAGRAM_MOST].into() })
     }
 
-    /// The bytes of a message. After an error the pair is a new one, so that no late answer is taken for the next.
+    /// Serializes a message. After an error the sockets are replaced, so that a late datagram is not mistaken for the
+    /// next one.
     pub(super) async fn encode(&mut self, message: ChitchatEnvelope) -> anyhow::Result<&[u8]> {
         match self.pass(message).await {
             Ok(len) => Ok(&self.buffer[..len]),
@@ -61,15 +61,15 @@ impl Codec {
     async fn pass(&mut self, message: ChitchatEnvelope) -> anyhow::Result<usize> {
         self.chitchats.send(self.plain_at, message).await?;
         let received = timeout(PATIENCE, self.plain.recv(&mut self.buffer)).await;
-        Ok(received.context("gossip's codec gave no bytes for a message")??)
+        Ok(received.context("the gossip codec timed out encoding a message")??)
     }
 
-    /// Puts the bytes of one message in. Another one follows only after [`take`](Self::take).
+    /// Submits the bytes of one message for decoding. Call [`take`](Self::take) before submitting the next.
     pub(super) async fn feed(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.plain.send(bytes).await.map(|_len| ())
     }
 
-    /// The message that was put in; None where the bytes were none. May be cancelled and called again.
+    /// Returns the decoded message, or `None` if the bytes were not a valid message. Cancel-safe.
     pub(super) async fn take(&mut self) -> anyhow::Result<Option<ChitchatEnvelope>> {
         let Ok(received) = timeout(PATIENCE, self.take_ours()).await else {
             *self = Self::open().await?;
@@ -84,7 +84,7 @@ impl Codec {
             if received.from_addr == self.plain_at {
                 return Ok(received.envelope);
             }
-            tracing::warn!(from = %received.from_addr, at = %self.chitchats_at, "a process of this machine wrote to gossip's codec");
+            tracing::warn!(from = %received.from_addr, at = %self.chitchats_at, "another local process sent to the gossip codec");
         }
     }
 }

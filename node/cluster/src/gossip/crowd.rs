@@ -1,6 +1,6 @@
-//! Gossip among many. Each exchange carries a digest of all nodes, so a node begins fewer of them as the cluster grows, and sends
-//! about as many bytes at any size. Heartbeats then come too unevenly for chitchat's failure detector: a node also counts as there
-//! while its last one is recent.
+//! Throttles gossip in large clusters. Each exchange carries a digest of all nodes, so a node starts fewer exchanges as
+//! the cluster grows, which keeps its traffic roughly constant. Heartbeats then arrive too irregularly for chitchat's
+//! failure detector, so a node counts as live while its last heartbeat is recent.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -9,12 +9,12 @@ use chitchat::{Chitchat, ChitchatId, Heartbeat};
 
 use super::view::{View, view};
 
-/// Up to so many nodes, no exchange is left out.
+/// Clusters up to this size are not throttled.
 const FEW: usize = 32;
-/// A node is gone after so many rounds without a heartbeat, times the stretch.
+/// A node counts as dead after this many rounds without a heartbeat, multiplied by the slowdown factor.
 const SILENT_ROUNDS: u32 = 8;
 
-/// Which exchanges are begun. The task and the socket share it.
+/// Decides which exchanges are started. Shared by the gossip task and the socket.
 #[derive(Debug, Default)]
 pub(super) struct Throttle {
     stretch: AtomicU32,
@@ -26,29 +26,29 @@ impl Throttle {
         self.stretch.store(u32::try_from(nodes.div_ceil(FEW)).unwrap_or(u32::MAX), Ordering::Relaxed);
     }
 
-    /// One exchange of so many is begun.
+    /// The slowdown factor N: one in N exchanges is started.
     pub(super) fn stretch(&self) -> u32 {
         self.stretch.load(Ordering::Relaxed).max(1)
     }
 
-    /// One more is begun in any case.
+    /// Exempts one more exchange from throttling.
     pub(super) fn hurry(&self) {
         self.urgent.fetch_add(1, Ordering::Relaxed);
     }
 
     pub(super) fn admits(&self) -> bool {
         let is_urgent = self.urgent.load(Ordering::Relaxed) > 0;
-        self.urgent.fetch_sub(u32::from(is_urgent), Ordering::Relaxed); // Only the socket takes away.
+        self.urgent.fetch_sub(u32::from(is_urgent), Ordering::Relaxed); // Only the socket decrements.
         is_urgent || rand::random_ratio(1, self.stretch())
     }
 }
 
-/// Each node's last heartbeat, and the rounds since it came.
+/// Each node's last heartbeat, and the number of rounds since it arrived.
 #[derive(Debug, Default)]
 pub(super) struct Pulses(BTreeMap<ChitchatId, (Heartbeat, u32)>);
 
 impl Pulses {
-    /// A round has passed. Who is there, if there are many.
+    /// Advances by one round. Returns the live nodes if gossip is throttled.
     pub(super) fn round(&mut self, chitchat: &Chitchat, stretch: u32) -> Option<View> {
         let states = chitchat.node_states();
         self.0.retain(|id, _| states.contains_key(id));
@@ -58,7 +58,7 @@ impl Pulses {
                 Some((last, rounds)) => {
                     (*rounds, *last) = (if *last == now { rounds.saturating_add(1) } else { 0 }, now);
                 }
-                // The dead are told of, too.
+                // Peers also gossip about dead nodes, so a new node is not live until its heartbeat changes.
                 None => _ = self.0.insert(id.clone(), (now, u32::MAX)),
             }
         }

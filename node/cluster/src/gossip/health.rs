@@ -1,34 +1,35 @@
-//! Which backends others found unhealthy. A hint that ends by itself: a breaker opens on it sooner, and closes as it always does.
+//! Backends that other nodes report as unhealthy. Reports are hints that expire: they open a circuit breaker earlier,
+//! and the breaker closes as usual.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::view::{NodeId, View};
 
-/// The longest that a node believes another one, so that a fast clock cannot shut a backend for long.
+/// The maximum lifetime of a report, so that a node with a fast clock cannot disable a backend for long.
 pub const BELIEVED_MOST_MS: u64 = 60_000;
 
-/// What others say of one backend.
+/// The combined reports of other nodes about one backend.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Verdict {
-    /// The longest that any of them says, in milliseconds since 1970.
+    /// The latest expiry of any report, in Unix milliseconds.
     pub until_ms: u64,
-    /// Who says so.
+    /// The reporting nodes.
     pub by: BTreeSet<NodeId>,
 }
 
-/// By backend.
+/// Reports by backend name.
 pub type Verdicts = BTreeMap<String, Verdict>;
 
-/// What was heard, and when.
+/// Tracks when each report was first received.
 #[derive(Debug, Default)]
 pub(super) struct Heard {
-    /// By node and backend: until when it was said, and when that was heard.
+    /// By node and backend: the reported expiry, and when it was first received.
     first: BTreeMap<(NodeId, String), (u64, u64)>,
 }
 
 impl Heard {
-    /// What is said at `now_ms` by all but `own`. Each is believed until the time that it says, and for [`BELIEVED_MOST_MS`] after it
-    /// was first heard.
+    /// Returns the reports of all nodes except `own` that are valid at `now_ms`. A report is valid until its expiry,
+    /// but for at most `MAX_REPORT_AGE_MS` after it was first received.
     pub(super) fn verdicts(&mut self, view: &View, own: NodeId, now_ms: u64) -> Verdicts {
         let mut first = BTreeMap::new();
         let mut verdicts = Verdicts::new();

@@ -1,14 +1,14 @@
-//! How many datagrams of unknown sessions are tried in a second: what a stranger can make this node compute and remember.
+//! Rate-limits datagrams of unknown sessions, which bounds the CPU and memory that an unauthenticated sender can use.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
 
-/// A new peer opens one session; a handful behind one address may start at once.
+/// Attempts per source address per second. A peer needs one, but several peers may share an address.
 const PER_SOURCE_MOST: u32 = 64;
-/// Sources that are told apart in one second. Past it, no further one is heard in that second.
+/// Source addresses tracked per second. Further addresses are rejected for the rest of that second.
 const SOURCES_MOST: usize = 1_024;
 
-/// Counts by source, forgotten each second.
+/// Attempts per source address, reset every second.
 #[derive(Debug, Default)]
 pub(super) struct Strangers {
     second: u64,
@@ -16,7 +16,7 @@ pub(super) struct Strangers {
 }
 
 impl Strangers {
-    /// Whether one more datagram of `from` may be tried.
+    /// Counts a datagram from `from`, and returns whether it may be decrypted.
     pub(super) fn admit(&mut self, from: IpAddr, now_ms: u64) -> bool {
         let second = now_ms / 1_000;
         if second != self.second {

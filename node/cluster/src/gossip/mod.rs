@@ -1,26 +1,32 @@
-//! Who is there, and how it fares: hints that spread by themselves. Nothing that must be exact travels here, and nothing is done for
-//! what is said here alone: mutual TLS confirms who a peer is, and Raft what it may do.
+//! Gossip: spreads node liveness and status. This information is only a hint and never authorizes anything. Mutual TLS
+//! authenticates peers, and Raft decides what they may do.
 //!
 //! ```text
-//!  say_* ──▶ run ──▶ chitchat ──▶ codec ──▶ seal ──▶ UDP
-//!  peers ◀── run ◀── chitchat ◀── codec ◀── open ◀── UDP      junk, replays and strangers end at `open`, counted by reason
+//!  announce_* ──▶ run ──▶ chitchat ──▶ codec ──▶ encrypt ──▶ UDP
+//!  peers      ◀── run ◀── chitchat ◀── codec ◀── decrypt ◀── UDP      drops invalid and replayed datagrams
 //! ```
 //!
-//! What chitchat 0.13 limits us to:
-//! - Its wire format is private, hence the detour of [`codec`]. It is sealed outside; chitchat itself believes everyone.
-//! - A message is one datagram of 65,507 bytes with a digest of all nodes (about 20 bytes a node, compressed) and as much of their state
-//!   as fits: hence [`SAID_MOST`](view::SAID_MOST) bytes a node. Some thousand nodes are the end of it. Sealed, it would be 65 bytes too
-//!   long if it were full; since it counts its last block as if that could not be compressed, it is not.
-//! - It gossips with three nodes a round, so that news reach many nodes in some rounds only. What is urgent (a node's duty, a backend's
-//!   health) is therefore shown to every live node at once.
-//! - A node is seen after its third heartbeat, and the view changes at a round's end: about three rounds.
-//! - It takes a node for dead after some multiple of the mean of its last intervals, which shrinks where many nodes pass heartbeats on;
-//!   [`run`] chooses window and multiple so that it takes 1 to 2 seconds. Among many it takes longer: see [`crowd`].
-//! - Two starts of a node live side by side until the older one is taken for dead; [`view`] tells the newer one. The generation is the
-//!   wall clock at the start: if that ran backwards, the old start hides the new one for these seconds.
-//! - A dead node is remembered for 15 minutes; its default of a day overflows the digest where nodes come and go.
-//! - It ends for good when its socket fails; [`run`] starts it again.
-//! - It resolves the names of seeds anew each minute; [`Gossip::greet`] is for who can't wait.
+//! Limitations of chitchat 0.13:
+//! - Its wire format is private, so messages pass through [`codec`]. It has no authentication, so encryption is added
+//!   outside it.
+//! - A message is one datagram of up to 65,507 bytes, with a digest of all nodes (about 20 bytes each, compressed) and
+//!   as much node state as fits. This limits state to `MAX_STATE_BYTES` per node, and the cluster to a few thousand
+//!   nodes. Encryption adds 65 bytes. They fit because chitchat budgets for its last block as if it were
+//!   incompressible.
+//! - It gossips with three nodes per round, so an update takes several rounds to spread. Urgent updates (serving state,
+//!   backend health) are therefore sent to live nodes immediately.
+//! - A node becomes visible after its third heartbeat, and the view changes at the end of a round. This takes about
+//!   three rounds.
+//! - It declares a node dead after a multiple of the mean heartbeat interval, which shrinks when many nodes relay
+//!   heartbeats. [`run`] sets the window and the multiple so that this takes 1 to 2 seconds. Large clusters take
+//!   longer: see `throttle`.
+//! - After a restart, both generations of a node are live until the old one is declared dead. [`view`] picks the newer
+//!   one. The generation is the wall-clock start time, so if the clock went backwards, the old generation hides the new
+//!   one for those seconds.
+//! - It remembers dead nodes for a day by default, which overflows the digest if nodes change often. Tollgate uses 15
+//!   minutes.
+//! - It stops permanently when its socket fails, so [`run`] restarts it.
+//! - It resolves seed names once a minute. `Gossip::contact` reaches an address immediately.
 
 mod codec;
 mod crowd;
@@ -51,47 +57,47 @@ use seal::Keyring;
 use socket::{Sealed, Tally, unix_ms};
 use view::{About, Duty, News, NodeId, TooMuch, View};
 
-/// How gossip is set up on one node.
+/// The gossip configuration of one node.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// The cluster's id. What separates clusters is the key; this only names what is gossiped.
+    /// The cluster ID. It is only a label: the key is what isolates clusters.
     pub cluster: String,
-    /// This node's id in Raft.
+    /// This node's Raft ID.
     pub node: NodeId,
     /// The UDP address to bind.
     pub listen: SocketAddr,
-    /// Where peers reach it, if not at `listen`.
+    /// The address that peers use, if it differs from `listen`.
     pub advertise: Option<SocketAddr>,
-    /// Where to begin: `host:port` each. Names are resolved again and again.
+    /// Initial peers, as `host:port`. Names are resolved periodically.
     pub seeds: Vec<String>,
-    /// The cluster's keys.
+    /// The cluster's gossip keys.
     pub keys: Keyring,
-    /// What this node says of itself.
+    /// Static information about this node.
     pub about: About,
-    /// How often it gossips: a round.
+    /// The duration of a gossip round.
     pub interval: Duration,
 }
 
 impl Config {
-    /// Four rounds a second: news in half a second, a death in about two.
+    /// Four rounds per second: updates spread in half a second, and failures are detected in about two.
     pub const INTERVAL: Duration = Duration::from_millis(250);
 }
 
-/// Why gossip did not start.
+/// An error from starting gossip.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// The address could not be bound.
     #[error("gossip cannot bind {0}/UDP: {1}")]
     Bind(SocketAddr, io::Error),
-    /// Bound to all addresses, it must be said which of them peers reach.
-    #[error("gossip listens on {0}: an address that peers can reach must be given beside it")]
+    /// The address is a wildcard, so peers cannot use it.
+    #[error("gossip listens on the wildcard address {0}: advertise an address that peers can reach")]
     NoAddress(SocketAddr),
-    /// What the node says of itself is too long.
+    /// The node's information exceeds the size limit.
     #[error("{0}")]
     TooMuch(TooMuch),
 }
 
-/// Gossip of one node. It ends when this is dropped.
+/// A handle to a node's gossip task. Dropping it stops the task.
 #[derive(Debug)]
 pub struct Gossip {
     address: SocketAddr,
@@ -104,12 +110,12 @@ pub struct Gossip {
     task: JoinHandle<()>,
 }
 
-/// Binds the socket and begins to gossip.
+/// Binds the socket and starts gossiping.
 pub async fn start(config: Config) -> Result<Gossip, StartError> {
     start_over(config, |sealed| Box::new(sealed)).await
 }
 
-/// The same on what `carrier` makes of the sealed socket.
+/// Like `start`, but lets the caller wrap the encrypted transport.
 async fn start_over(
     config: Config,
     carrier: impl FnOnce(Sealed) -> Box<dyn Transport>,
@@ -156,22 +162,22 @@ async fn start_over(
 }
 
 impl Gossip {
-    /// Where peers reach this node.
+    /// The address at which peers reach this node.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Live nodes, this one among them.
+    /// The live nodes, including this one.
     pub fn peers(&self) -> watch::Receiver<View> {
         self.peers.clone()
     }
 
-    /// Backends that others found unhealthy. An entry goes when its time is over.
+    /// Backends that other nodes report as unhealthy. Entries are removed when they expire.
     pub fn unhealthy(&self) -> watch::Receiver<Verdicts> {
         self.verdicts.clone()
     }
 
-    /// Tells the others at once that a backend is not to be tried before `until`. A later call for it replaces the former.
+    /// Immediately announces that a backend should be avoided until `until`. Replaces any earlier report for it.
     pub fn say_unhealthy(&self, backend: &str, until: SystemTime) {
         let until = until.duration_since(UNIX_EPOCH).unwrap_or_default();
         let until_ms = u64::try_from(until.as_millis()).unwrap_or(u64::MAX);
@@ -182,52 +188,52 @@ impl Gossip {
         });
     }
 
-    /// Takes it back before its time.
+    /// Withdraws a report before it expires.
     pub fn say_healthy(&self, backend: &str) {
         self.outlets.news.send_if_modified(|news| news.unhealthy.remove(backend).is_some());
     }
 
-    /// Tells the others at once whether this node takes requests.
+    /// Immediately announces whether this node accepts requests.
     pub fn say_duty(&self, duty: Duty) {
         self.outlets.news.send_if_modified(|news| std::mem::replace(&mut news.duty, duty) != duty);
     }
 
-    /// Tells the others at once which groups this node takes part in, and in which term it leads each, or 0.
+    /// Immediately announces this node's regional groups, each with the term in which it leads the group, or 0.
     pub fn say_groups(&self, groups: &BTreeMap<u32, u64>) {
         self.outlets
             .news
             .send_if_modified(|news| std::mem::replace(&mut news.groups, groups.clone()) != *groups);
     }
 
-    /// Gossips with whoever is at these addresses, once.
+    /// Gossips once with each of these addresses.
     pub fn greet(&self, addresses: Vec<SocketAddr>) {
         self.outlets.greetings.send_replace(addresses);
     }
 
-    /// Bytes that were sent since the start.
+    /// Total bytes sent.
     pub fn sent_bytes(&self) -> u64 {
         self.tally.sent_bytes.load(Ordering::Relaxed)
     }
 
-    /// The last entry that this node applied. Cheap: it is said once a round.
+    /// Sets the index of the last applied entry. This is cheap, because the value is published only once per round.
     pub fn say_applied(&self, index: u64) {
         self.outlets.applied.store(index, Ordering::Relaxed);
     }
 
-    /// Seals and opens with other keys from now on. [`Keyring`] tells the order in which no datagram is lost.
+    /// Switches to new keys. See [`Keyring`] for the order of steps that loses no datagrams.
     pub fn rotate(&self, keys: Keyring) {
         self.keys.send_replace(keys);
     }
 
-    /// Datagrams that were dropped since the start, by reason.
+    /// Total datagrams dropped, by reason.
     pub fn dropped(&self) -> Vec<(Dropped, u64)> {
         self.tally.dropped()
     }
 
-    /// Ends it, and waits until the socket is closed.
+    /// Stops gossip and waits until the socket is closed.
     pub async fn stop(mut self) {
         self.stop.send_replace(());
-        // It only fails where the task panicked, which is logged where it happened.
+        // This fails only if the task panicked, which has already been logged.
         let _ended = (&mut self.task).await;
     }
 }

@@ -1,8 +1,8 @@
-//! Opens what arrives, or says why not: garbage, strangers, replays and what is too old are dropped and counted by reason.
+//! Decrypts incoming datagrams. Malformed, unauthenticated, replayed and expired datagrams are dropped with a reason.
 //!
-//! A datagram is accepted once: a window over each session's counters remembers the last ones, and its time says that it is not from
-//! before the window. A captured one can still be shown to *another* node within that time; what gossip carries is ordered by
-//! versions of its own, so that this tells nothing new.
+//! Each datagram is accepted once: a sliding window tracks each session's recent counters, and the timestamp rejects
+//! older traffic. A captured datagram can still be replayed to *another* node until it expires. That is harmless,
+//! because gossip state is versioned.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -13,39 +13,39 @@ use ring::aead::{Aad, LessSafeKey};
 use super::limit::Strangers;
 use super::seal::{HEADER_LEN, Header, Keyring, Session, TAG_LEN};
 
-/// How far a sender's clock and its way here may be off.
+/// The maximum clock skew plus network delay.
 pub const SKEW_MOST_MS: u64 = 30_000;
-/// Counters below the highest one that may still arrive.
+/// Size of the replay window: how far below the highest counter a datagram may be.
 const WINDOW: u64 = 128;
-/// Sessions that are remembered: starts of nodes within [`SKEW_MOST_MS`], far more than there are nodes.
+/// The maximum number of tracked sessions: node starts within `MAX_SKEW_MS`. Far more than the number of nodes.
 const SESSIONS_MOST: usize = 4_096;
-/// A node sends a few datagrams to each peer in a second.
+/// Rate limit per session. A node normally sends each peer a few datagrams per second.
 const PER_SESSION_MOST: u32 = 1_000;
 
-/// Why a datagram was dropped.
+/// The reason why a datagram was dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Dropped {
-    /// Shorter than a header and a seal.
+    /// Shorter than a header and an authentication tag.
     Truncated,
-    /// Not of this format.
+    /// The format version is unknown.
     Garbage,
-    /// Sealed under a key that is not accepted: another cluster's, or one that was replaced.
+    /// Encrypted with another cluster's key, or with a key that was replaced.
     UnknownKey,
-    /// The seal does not fit what it covers.
+    /// Authentication failed.
     Forged,
-    /// Came before.
+    /// Already received, or older than the replay window.
     Replayed,
-    /// This node's own, sent back to it.
+    /// Sent by this node.
     Reflected,
-    /// Sent longer ago than [`SKEW_MOST_MS`], or the sender's clock is slow.
+    /// Sent more than `MAX_SKEW_MS` ago, or the sender's clock is behind.
     Old,
-    /// The sender's clock is fast.
+    /// The sender's clock is ahead.
     Ahead,
-    /// More than its source may send.
+    /// A rate limit or the session limit was exceeded.
     Crowded,
 }
 
-/// Opens what a node receives.
+/// Decrypts and authenticates a node's incoming datagrams.
 pub struct Opener {
     keys: Keyring,
     own: Session,
@@ -54,7 +54,7 @@ pub struct Opener {
 }
 
 impl Dropped {
-    /// All reasons, as they are declared.
+    /// All reasons, in declaration order.
     pub const ALL: [Self; 9] = [
         Self::Truncated,
         Self::Garbage,
@@ -67,7 +67,7 @@ impl Dropped {
         Self::Crowded,
     ];
 
-    /// For metrics and logs.
+    /// The label used in metrics and logs.
     pub fn name(self) -> &'static str {
         match self {
             Self::Truncated => "truncated",
@@ -84,19 +84,19 @@ impl Dropped {
 }
 
 impl Opener {
-    /// `own` is the session that this node seals in.
+    /// Creates a decryptor. `own` is the session in which this node sends.
     pub fn new(keys: Keyring, own: Session) -> Self {
         Self { keys, own, sessions: HashMap::new(), strangers: Strangers::default() }
     }
 
-    /// From here on other keys are accepted, and this node seals in another session.
+    /// Switches to new keys and to this node's new session.
     pub fn renew(&mut self, keys: Keyring, own: Session) {
         self.sessions.retain(|_, track| keys.find(track.key_id).is_some());
         self.keys = keys;
         self.own = own;
     }
 
-    /// The message of a datagram.
+    /// Verifies a datagram and returns its plaintext.
     pub fn open(&mut self, datagram: &[u8], from: IpAddr, now_ms: u64) -> Result<Vec<u8>, Dropped> {
         let (clear, sealed) = datagram.split_first_chunk::<HEADER_LEN>().ok_or(Dropped::Truncated)?;
         if sealed.len() < TAG_LEN {
@@ -132,9 +132,9 @@ impl Opener {
         Ok(opened)
     }
 
-    /// Begins to follow a session whose holder has shown that it knows the key.
+    /// Starts tracking a session whose sender has proved that it has the key.
     fn remember(&mut self, header: &Header, aead: LessSafeKey, now_ms: u64) -> Result<&mut Track, Dropped> {
-        // What a forgotten session sent is too old by now to be taken for new.
+        // Evicting these is safe: a replay of their datagrams would fail the timestamp check.
         self.sessions.retain(|_, track| track.newest_ms.saturating_add(SKEW_MOST_MS) >= now_ms);
         if self.sessions.len() >= SESSIONS_MOST {
             return Err(Dropped::Crowded);
@@ -168,13 +168,13 @@ fn unseal(
     Ok(message)
 }
 
-/// What is known of one session of a peer.
+/// The key, replay window and rate limit of one peer session.
 struct Track {
     key_id: u64,
     aead: LessSafeKey,
-    /// The highest counter that came.
+    /// The highest counter received.
     highest: u64,
-    /// Which of the last ones came; the lowest bit is the highest counter.
+    /// Bitmap of recently received counters. Bit 0 is `highest`.
     came: u128,
     newest_ms: u64,
     second: u64,
@@ -212,7 +212,7 @@ impl Track {
         self.newest_ms = self.newest_ms.max(header.time_ms);
     }
 
-    /// A member that sends without end is heard only so often.
+    /// Counts a datagram against the session's rate limit.
     fn count(&mut self, now_ms: u64) -> Result<(), Dropped> {
         let second = now_ms / 1_000;
         if second != self.second {

@@ -1,4 +1,5 @@
-//! The task that owns chitchat: passes on what this node has to say, publishes what others say, and starts it again where it ended.
+//! The task that owns chitchat. It publishes this node's state, collects the state of its peers, and restarts chitchat
+//! if it stops.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -17,28 +18,28 @@ use super::health::{Heard, Verdicts};
 use super::socket::unix_ms;
 use super::view::{News, View, say, view};
 
-/// Dead after so many mean intervals (phi is a ratio in chitchat, no logarithm).
+/// A node is dead after this many mean heartbeat intervals. In chitchat, phi is a ratio, not a logarithm.
 const PHI: f64 = 5.0;
-/// Intervals that count for the mean, beside five of two rounds each that chitchat assumes beforehand. So few that these keep their
-/// weight: heartbeats come more often than rounds where each node hears of them by several others, and a short pause of a busy machine
-/// would be taken for a death. With four rounds a second a death is known after 1.1 to 2.1 seconds, however often heartbeats come.
+/// The number of intervals in the mean, in addition to chitchat's prior of five intervals of two rounds each. It is
+/// small so that the prior keeps its weight: relayed heartbeats arrive more than once per round, and a short pause on a
+/// busy machine would otherwise look like a failure. At four rounds per second, a failure is detected in 1.1 to 2.1
+/// seconds at any heartbeat rate.
 const WINDOW: usize = 8;
-/// An interval that is longer says nothing of the next one.
+/// The failure detector ignores longer intervals.
 const INTERVAL_MOST: Duration = Duration::from_secs(10);
-/// How long the dead, and deleted keys, are remembered.
+/// How long dead nodes and deleted keys are remembered.
 const GRACE: Duration = Duration::from_mins(15);
-/// Nodes that are shown urgent news at once. They show it to others within the next round.
+/// The number of peers that receive an urgent update immediately. They relay it in the next round.
 const SHOWN_MOST: usize = 64;
-/// Urgent news in one round. What comes above is said with the round.
+/// Urgent updates per round. Further updates wait for the next round.
 const URGENT_MOST: u32 = 4;
-/// Between an end of chitchat and its next start.
 const RESTART_PAUSE: Duration = Duration::from_secs(1);
-/// How often gossip had to be started again.
+/// Counter of gossip restarts.
 pub(crate) const RESTARTS: &str = "tollgate.gossip.restarts";
-/// Nodes that are there, this one among them.
+/// Gauge of live nodes, including this one.
 pub(crate) const PEERS: &str = "tollgate.gossip.peers";
 
-/// What the handle hands over to the task.
+/// The channels from the `Gossip` handle to the task.
 #[derive(Debug)]
 pub(super) struct Outlets {
     pub(super) news: watch::Sender<News>,
@@ -46,11 +47,11 @@ pub(super) struct Outlets {
     pub(super) greetings: watch::Sender<Vec<SocketAddr>>,
 }
 
-/// The task's side.
+/// The state of the gossip task.
 pub(super) struct Runner {
     pub(super) transport: Box<dyn Transport>,
     pub(super) config: Config,
-    /// Where peers reach this node.
+    /// The address at which peers reach this node.
     pub(super) address: SocketAddr,
     pub(super) news: watch::Receiver<News>,
     pub(super) applied: Arc<AtomicU64>,
@@ -63,7 +64,7 @@ pub(super) struct Runner {
 }
 
 impl Runner {
-    /// Until it is stopped.
+    /// Runs until stopped.
     pub(super) async fn run(mut self) {
         let mut generation = 0;
         loop {
@@ -73,7 +74,7 @@ impl Runner {
                 Err(error) => Err(error),
             };
             let Err(error) = ended else { return };
-            tracing::error!(%error, "gossip ended and is started again");
+            tracing::error!(%error, "gossip stopped, restarting it");
             metrics::counter!(RESTARTS).increment(1);
             if timeout(RESTART_PAUSE, self.stopped.changed()).await.is_ok() {
                 return;
@@ -98,14 +99,14 @@ impl Runner {
             marked_for_deletion_grace_period: GRACE,
             catchup_callback: None,
             extra_liveness_predicate: None,
-            // The compressed digest: no node of ours knows only the other one.
+            // V1 compresses the digest. Every Tollgate version supports it.
             protocol_version: ProtocolVersion::V1,
         };
         let said = self.said().into_iter().collect();
         chitchat::spawn_chitchat(config, said, self.transport.as_ref()).await
     }
 
-    /// Ok when it is stopped; the reason when chitchat ended by itself.
+    /// Returns `Ok` when asked to stop, and an error if chitchat stops by itself.
     async fn serve(&mut self, chitchat: ChitchatHandle) -> anyhow::Result<()> {
         let mut live = chitchat.with_chitchat(|chitchat| chitchat.live_nodes_watcher()).await;
         let mut round = interval(self.config.interval);
@@ -118,7 +119,7 @@ impl Runner {
                 _ = self.stopped.changed() => return chitchat.shutdown().await,
                 end = &mut ended => {
                     end?;
-                    anyhow::bail!("chitchat stopped without being told to");
+                    anyhow::bail!("chitchat stopped unexpectedly");
                 }
                 changed = live.changed() => {
                     changed?;
@@ -150,7 +151,7 @@ impl Runner {
 
     fn publish(&mut self, now: View) {
         self.throttle.follow(now.len());
-        #[expect(clippy::cast_precision_loss, reason = "a count of nodes")]
+        #[expect(clippy::cast_precision_loss, reason = "node counts are small")]
         metrics::gauge!(PEERS).set(now.len() as f64);
         self.peers.send_if_modified(|known| {
             let changed = *known != now;
@@ -160,7 +161,7 @@ impl Runner {
         self.judge();
     }
 
-    /// What others say of backends, without what is over.
+    /// Publishes the peers' unexpired backend health reports.
     fn judge(&mut self) {
         let now = self.heard.verdicts(&self.peers.borrow(), self.config.node, unix_ms());
         self.verdicts.send_if_modified(|known| {
@@ -170,7 +171,7 @@ impl Runner {
         });
     }
 
-    /// Makes chitchat say what this node has to say, and no more.
+    /// Updates this node's state in chitchat, and deletes obsolete keys.
     async fn pass_on(&mut self, chitchat: &ChitchatHandle) {
         let said = self.said();
         chitchat
@@ -198,7 +199,8 @@ impl Runner {
         say(&self.config.about, &news, self.applied.load(Ordering::Relaxed))
     }
 
-    /// Gossips with live nodes now instead of at the next round, those of its region first. They wait for a group's leader.
+    /// Gossips with live nodes now instead of in the next round. Nodes in this region come first, because they may be
+    /// waiting for a group leader.
     fn show(&self, chitchat: &ChitchatHandle) {
         let (peers, region) = (self.peers.borrow(), &self.config.about.member.region);
         let mut others: Vec<_> = peers.values().filter(|peer| peer.gossip != self.address).collect();

@@ -1,60 +1,60 @@
-//! A datagram as it travels: sealed under the cluster's key, so that who does not hold it can neither read nor speak.
+//! Encrypts gossip datagrams with the cluster's key, so that only cluster members can read or send them.
 //!
 //! ```text
 //!  version 1 · key id 8 · sender 8 · session 16 · counter 8 · time 8 │ ChaCha20-Poly1305 of the message
-//!  └──────────────────── in clear, and covered by the seal ─────────┘
+//!  └───────────────── plaintext, but authenticated ─────────────────┘
 //! ```
 //!
-//! 1. A nonce never comes twice under one key: each start of a node draws a session at random (128 bits), each session has a key of
-//!    its own, and its datagrams are counted.
-//! 2. The key comes from the cluster's secret by HKDF with the cluster's id as salt: one secret in two clusters is two keys.
-//! 3. What a node holds in memory for it does not depend on what strangers send.
+//! 1. A nonce is never reused with the same key. A node picks a random 128-bit session at each start. Each session has
+//!    its own key and counts its datagrams.
+//! 2. The key is derived from the cluster secret by HKDF, salted with the cluster ID, so it differs between clusters.
+//! 3. Memory use does not depend on what unauthenticated senders send.
 //!
-//! Opening is in [`open`](super::open). Nothing here has a clock, a socket or randomness: they are arguments.
+//! The `decrypt` module is the receiving side. This code is pure: time and randomness are arguments.
 
 use std::fmt;
 
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, Tag, UnboundKey};
 use ring::hkdf::{HKDF_SHA256, KeyType, Prk, Salt};
 
-/// The format. Another one is not opened.
+/// The datagram format version. Other versions are dropped.
 const VERSION: u8 = 1;
-/// Bytes in clear.
+/// Length of the plaintext header.
 pub(super) const HEADER_LEN: usize = 49;
-/// What the seal adds behind the message.
+/// Length of the authentication tag that follows the message.
 pub(super) const TAG_LEN: usize = 16;
-/// A secret that is shorter could be guessed.
+/// A shorter secret could be guessed.
 const SECRET_LEAST: usize = 16;
 
-/// Drawn at random at each start, so that counters need not be remembered.
+/// A session ID. It is random at each start, so counters need not be persisted.
 pub type Session = [u8; 16];
 
-/// A key of the cluster, of which each session's key is derived.
+/// A cluster gossip key, from which session keys are derived.
 #[derive(Clone)]
 pub struct Key {
     id: u64,
     root: Prk,
 }
 
-/// The keys of the moment. A rotation has three steps, each on all nodes before the next, and no datagram is lost:
+/// The keys in use. A rotation loses no datagrams if each of these steps completes on all nodes before the next:
 /// `{old, also new}`, `{new, also old}`, `{new}`.
 #[derive(Clone, Debug)]
 pub struct Keyring {
-    /// Seals what is sent, and is accepted.
+    /// The key for sending. It is also accepted on receipt.
     pub send: Key,
-    /// Is accepted as well.
+    /// A second key that is accepted on receipt.
     pub also: Option<Key>,
 }
 
-/// A secret that no key can be made of.
+/// The secret is too short to derive a key from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the cluster's secret has {len} bytes; at least {SECRET_LEAST} are needed")]
+#[error("the cluster secret has {len} bytes, expected at least {SECRET_LEAST}")]
 pub struct ShortSecret {
-    /// Its length in bytes.
+    /// The secret's length in bytes.
     pub len: usize,
 }
 
-/// Seals what one node sends in one session.
+/// Encrypts the outgoing datagrams of one session.
 pub struct Sealer {
     key_id: u64,
     sender: u64,
@@ -64,7 +64,7 @@ pub struct Sealer {
 }
 
 impl Key {
-    /// The key of the cluster with this id. The secret has at least 16 bytes, all of them random.
+    /// Derives the key of a cluster. The secret must be at least 16 random bytes.
     pub fn derive(secret: &[u8], cluster: &str) -> Result<Self, ShortSecret> {
         if secret.len() < SECRET_LEAST {
             return Err(ShortSecret { len: secret.len() });
@@ -73,21 +73,21 @@ impl Key {
         Ok(Self { id: id_of(&root), root })
     }
 
-    /// The key of one session.
+    /// Derives the key of one session.
     pub(super) fn of_session(&self, session: &Session) -> LessSafeKey {
         let info: [&[u8]; 2] = [b"tollgate gossip: session", session];
         let derived =
-            self.root.expand(&info, &CHACHA20_POLY1305).expect("32 bytes are less than HKDF can give");
+            self.root.expand(&info, &CHACHA20_POLY1305).expect("32 bytes is within HKDF's output limit");
         LessSafeKey::new(UnboundKey::from(derived))
     }
 }
 
-/// Names a key without telling it.
+/// Derives an ID that identifies a key without revealing it.
 fn id_of(root: &Prk) -> u64 {
     let mut id = [0; 8];
     root.expand(&[b"tollgate gossip: key id"], IdLength)
         .and_then(|bytes| bytes.fill(&mut id))
-        .expect("8 bytes are less than HKDF can give");
+        .expect("8 bytes is within HKDF's output limit");
     u64::from_be_bytes(id)
 }
 
@@ -98,29 +98,29 @@ impl fmt::Debug for Key {
 }
 
 impl Keyring {
-    /// One key, for sending and for receiving.
+    /// A keyring with a single key.
     pub fn of(key: Key) -> Self {
         Self { send: key, also: None }
     }
 
-    /// The accepted key of this id.
+    /// Returns the accepted key with this ID.
     pub(super) fn find(&self, id: u64) -> Option<&Key> {
         [Some(&self.send), self.also.as_ref()].into_iter().flatten().find(|key| key.id == id)
     }
 }
 
 impl Sealer {
-    /// For a node that has just started: `session` was never used before.
+    /// Creates an encryptor. `session` must never have been used before.
     pub fn new(key: &Key, sender: u64, session: Session) -> Self {
         Self { key_id: key.id, sender, session, aead: key.of_session(&session), counter: 0 }
     }
 
-    /// The session that this seals in.
+    /// The session ID.
     pub fn session(&self) -> Session {
         self.session
     }
 
-    /// The datagram of a message.
+    /// Encrypts a message into a datagram.
     pub fn seal(&mut self, message: &[u8], now_ms: u64) -> Vec<u8> {
         let header = Header {
             key_id: self.key_id,
@@ -142,10 +142,10 @@ impl Sealer {
 
 fn seal_in_place(aead: &LessSafeKey, nonce: Nonce, clear: [u8; HEADER_LEN], message: &mut [u8]) -> Tag {
     aead.seal_in_place_separate_tag(nonce, Aad::from(clear), message)
-        .expect("a message is less than the cipher can seal")
+        .expect("a datagram is within the cipher's length limit")
 }
 
-/// What is in clear before the sealed message.
+/// The plaintext header of a datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Header {
     pub(super) key_id: u64,
@@ -156,7 +156,7 @@ pub(super) struct Header {
 }
 
 impl Header {
-    /// None where the bytes are not of this format.
+    /// Returns `None` if the format version is unknown.
     pub(super) fn parse(bytes: &[u8; HEADER_LEN]) -> Option<Self> {
         let (version, rest) = bytes.split_first()?;
         let (key_id, rest) = rest.split_first_chunk()?;
@@ -184,7 +184,7 @@ impl Header {
         bytes
     }
 
-    /// The counter, to which a session's key is used once.
+    /// The nonce is the counter, which is unique within a session.
     pub(super) fn nonce(&self) -> Nonce {
         let mut nonce = [0; NONCE_LEN];
         nonce[NONCE_LEN - 8..].copy_from_slice(&self.counter.to_be_bytes());
@@ -192,7 +192,7 @@ impl Header {
     }
 }
 
-/// The length of a key's id, for HKDF.
+/// The length of a key ID, as HKDF requires it.
 struct IdLength;
 
 impl KeyType for IdLength {

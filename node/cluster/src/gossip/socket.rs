@@ -1,6 +1,7 @@
-//! chitchat's transport: a UDP socket on which every datagram is sealed.
+//! The transport for chitchat: a UDP socket that encrypts every datagram.
 //!
-//! Nothing queues here: the kernel's receive buffer is the bound, and what does not fit it is lost, as gossip expects.
+//! There is no queue other than the kernel's receive buffer. Datagrams that do not fit are lost, which gossip
+//! tolerates.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -18,26 +19,26 @@ use super::crowd::Throttle;
 use super::open::{Dropped, Opener};
 use super::seal::{Keyring, Sealer, Session};
 
-/// More than a datagram carries.
+/// Larger than any UDP payload.
 const DATAGRAM_MOST: usize = 65_536;
-/// Errors of a socket are most often of one datagram. So many without a success between them are not.
+/// Most socket errors affect only one datagram. This many in a row mean that the socket has failed.
 const ERRORS_MOST: u32 = 64;
 const ERROR_PAUSE: Duration = Duration::from_millis(50);
-/// Datagrams that were sent.
+/// Counter of datagrams sent.
 pub(crate) const SENT: &str = "tollgate.gossip.datagrams_sent";
-/// Datagrams that could not be sent.
+/// Counter of datagrams that could not be sent.
 pub(crate) const UNSENT: &str = "tollgate.gossip.datagrams_unsent";
-/// Datagrams that came and could be opened.
+/// Counter of datagrams received and decrypted.
 pub(crate) const RECEIVED: &str = "tollgate.gossip.datagrams_received";
-/// Datagrams that came and were dropped, by reason.
+/// Counter of datagrams received and dropped, by reason.
 pub(crate) const DROPPED: &str = "tollgate.gossip.datagrams_dropped";
 
-/// Wall-clock time since 1970-01-01 UTC, in milliseconds.
+/// Wall-clock time in Unix milliseconds.
 pub(super) fn unix_ms() -> u64 {
-    crate::clock::stamp().0 // A clock that jumps for a moment would make all datagrams look old.
+    crate::clock::stamp().0 // Ignores brief clock jumps, which would make all datagrams look old.
 }
 
-/// Makes sealed sockets of one that is bound already.
+/// Creates encrypted sockets on top of a UDP socket that is already bound.
 pub(super) struct Sealed {
     pub(super) outside: Arc<UdpSocket>,
     pub(super) keys: watch::Receiver<Keyring>,
@@ -46,7 +47,7 @@ pub(super) struct Sealed {
     pub(super) throttle: Arc<Throttle>,
 }
 
-/// What was dropped since the node started, by reason, and what the socket sent and would not send.
+/// Totals since the node started: dropped datagrams by reason, failed sends and bytes sent.
 #[derive(Debug, Default)]
 pub(super) struct Tally {
     dropped: [AtomicU64; Dropped::ALL.len()],
@@ -78,7 +79,7 @@ impl Tally {
 
 #[async_trait]
 impl Transport for Sealed {
-    /// The address is that of the socket that is there.
+    /// Ignores the address, because the socket is already bound.
     async fn open(&self, _listen: SocketAddr) -> anyhow::Result<Box<dyn Socket>> {
         let keys = self.keys.clone();
         let ring = keys.borrow().clone();
@@ -113,7 +114,7 @@ struct SealedSocket {
     tally: Arc<Tally>,
     throttle: Arc<Throttle>,
     buffer: Box<[u8]>,
-    /// Who sent the message that the codec holds.
+    /// The sender and datagram length of the message that the codec is decoding.
     in_codec: Option<(SocketAddr, usize)>,
     errors: u32,
 }
@@ -138,7 +139,7 @@ impl Socket for SealedSocket {
         Ok(SendOutcome { num_bytes_sent })
     }
 
-    /// chitchat cancels this to gossip itself: what was taken off the socket is kept for the next call.
+    /// Cancel-safe, because chitchat cancels this call in order to send. A received datagram is kept for the next call.
     async fn recv(&mut self) -> anyhow::Result<RecvOutcome> {
         loop {
             if let Some((from_addr, num_bytes_received)) = self.in_codec {
@@ -147,7 +148,7 @@ impl Socket for SealedSocket {
                 if let Some(envelope) = message {
                     return Ok(RecvOutcome { from_addr, envelope, num_bytes_received });
                 }
-                tracing::debug!(%from_addr, "a peer gossips in a format that this version does not know");
+                tracing::debug!(%from_addr, "a peer sent gossip in an unsupported format");
             }
             let (len, from) = self.receive().await?;
             self.follow_keys();
@@ -156,13 +157,13 @@ impl Socket for SealedSocket {
                     metrics::counter!(RECEIVED).increment(1);
                     match self.codec.feed(&message).await {
                         Ok(()) => self.in_codec = Some((from, len)),
-                        // As a datagram that was lost on its way.
-                        Err(error) => tracing::debug!(%error, "a gossip datagram did not reach the codec"),
+                        // Treat it as packet loss.
+                        Err(error) => tracing::debug!(%error, "cannot pass a gossip datagram to the codec"),
                     }
                 }
                 Err(why) => {
                     self.tally.count(why);
-                    tracing::debug!(%from, len, reason = why.name(), "a gossip datagram was dropped");
+                    tracing::debug!(%from, len, reason = why.name(), "dropped a gossip datagram");
                 }
             }
         }
@@ -182,14 +183,14 @@ impl SealedSocket {
                     if self.errors >= ERRORS_MOST {
                         return Err(error.into());
                     }
-                    tracing::debug!(%error, "receiving a gossip datagram");
+                    tracing::debug!(%error, "cannot receive a gossip datagram");
                     tokio::time::sleep(ERROR_PAUSE).await;
                 }
             }
         }
     }
 
-    /// Takes up the keys of a rotation. The session is a new one, since its key is.
+    /// Applies a key rotation, if there was one, and starts a new session for the new key.
     fn follow_keys(&mut self) {
         if self.keys.has_changed().unwrap_or(false) {
             let ring = self.keys.borrow_and_update().clone();

@@ -1,4 +1,5 @@
-//! What nodes say of themselves, as chitchat's keys and as values. A hint each: mutual TLS confirms who is who.
+//! The state that each node gossips, and its encoding as chitchat keys. It is only a hint: mutual TLS authenticates
+//! nodes.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -7,19 +8,19 @@ use chitchat::{ChitchatId, NodeState};
 
 use crate::state::nodes::Member;
 
-/// A node's id in Raft.
+/// A node's Raft ID.
 pub type NodeId = u64;
 
-/// Who is there: live nodes, this one among them.
+/// The live nodes, including this one.
 pub type View = BTreeMap<NodeId, Peer>;
 
-/// Bytes of keys and values of one node, all together. chitchat's datagrams carry those of every node.
+/// The maximum total size of one node's keys and values. A chitchat datagram may carry those of every node.
 pub const SAID_MOST: usize = 1_024;
-/// What of it is for backends.
+/// The share for backend health.
 const HEALTH_MOST: usize = 448;
-/// What of it is for duty, applied index and group.
+/// The share for the serving state, the applied index and groups.
 const STATE_MOST: usize = 64;
-/// The rest is for what does not change.
+/// The rest is for static information.
 const ABOUT_MOST: usize = SAID_MOST - HEALTH_MOST - STATE_MOST;
 
 const NAME: &str = "name";
@@ -29,7 +30,7 @@ const REGION: &str = "region";
 const ZONE: &str = "zone";
 const VERSION: &str = "version";
 const LEARNER: &str = "learner";
-/// What a node that stays a learner says under that key; others leave it empty.
+/// The value of the `learner` key on a permanent learner. It is empty on other nodes.
 const STAYS: &str = "stays";
 const DUTY: &str = "duty";
 const APPLIED: &str = "applied";
@@ -37,69 +38,69 @@ const HEALTH: &str = "health/";
 const GROUP: &str = "group/";
 const NO_GROUP: &str = "no-group";
 
-/// What does not change while a node runs.
+/// Information that does not change while a node runs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct About {
-    /// As in the membership.
+    /// The node's entry in the Raft membership.
     pub member: Member,
-    /// Where its admin API is: `host:port`, or empty.
+    /// The admin API address as `host:port`, or empty.
     pub admin: String,
-    /// The program's version.
+    /// The Tollgate version.
     pub version: String,
-    /// It serves, and is never to vote.
+    /// Whether the node serves traffic but must never vote.
     pub stays_learner: bool,
-    /// Its region is to have no group.
+    /// Whether the node disables the regional group of its region.
     pub wants_no_group: bool,
 }
 
-/// Whether a node takes new requests.
+/// Whether a node accepts new requests.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Duty {
-    /// It does.
+    /// The node accepts requests.
     #[default]
     Serving,
-    /// It finishes what it has, and is about to stop.
+    /// The node is finishing in-flight requests and will then stop.
     Draining,
-    /// The same, and it never comes back: it wants to be no voter and no member any more.
+    /// The node is draining and will not return, so it should be removed from the membership.
     Leaving,
 }
 
-/// What changes while a node runs, and others should know at once.
+/// State that changes while a node runs, and is announced immediately.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct News {
-    /// Whether it takes new requests.
+    /// Whether the node accepts new requests.
     pub duty: Duty,
-    /// Backends that its breakers opened for, and until when, in milliseconds since 1970.
+    /// Backends whose circuit breaker is open, and until when, in Unix milliseconds.
     pub unhealthy: BTreeMap<String, u64>,
-    /// The groups that it takes part in, each with the term in which it leads, or 0.
+    /// The node's regional groups, each with the term in which the node leads it, or 0.
     pub groups: BTreeMap<u32, u64>,
 }
 
-/// A live node, in its own words.
+/// A live node, as it describes itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Peer {
-    /// What does not change.
+    /// Static information.
     pub about: About,
-    /// What does.
+    /// The current status.
     pub news: News,
-    /// The last entry of the log that it applied.
+    /// The index of the last log entry that the node applied.
     pub applied: u64,
-    /// When it started: the highest one of a node is the node.
+    /// The node's start time. After a restart, only the highest generation counts.
     pub generation: u64,
-    /// Where it gossips.
+    /// The node's gossip address.
     pub gossip: SocketAddr,
 }
 
-/// More than fits gossip.
+/// A node's static information exceeds the gossip size limit.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("name, addresses, region, zone and version take {len} bytes of gossip; at most {ABOUT_MOST} fit")]
+#[error("name, addresses, region, zone and version total {len} bytes; the gossip limit is {ABOUT_MOST}")]
 pub struct TooMuch {
-    /// Bytes of name, addresses, region, zone and version with their keys.
+    /// The total size of the name, addresses, region, zone and version, including their keys.
     pub len: usize,
 }
 
 impl About {
-    /// Refuses what would crowd every datagram of the cluster.
+    /// Enforces the size limit, because this information takes space in the datagrams of all nodes.
     pub(super) fn check(&self) -> Result<(), TooMuch> {
         let len = self.entries().iter().map(|(key, value)| key.len() + value.len()).sum();
         if len <= ABOUT_MOST { Ok(()) } else { Err(TooMuch { len }) }
@@ -118,7 +119,7 @@ impl About {
     }
 }
 
-/// The keys that a node publishes.
+/// Encodes the keys and values that a node publishes.
 pub(super) fn say(about: &About, news: &News, applied: u64) -> BTreeMap<String, String> {
     let mut said: BTreeMap<String, String> =
         about.entries().into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
@@ -130,7 +131,7 @@ pub(super) fn say(about: &About, news: &News, applied: u64) -> BTreeMap<String, 
     said
 }
 
-/// As many as fit, those that stay longest first: others find the rest out by themselves.
+/// Encodes as many reports as fit, latest expiry first. Other nodes detect the remaining failures themselves.
 fn say_health(unhealthy: &BTreeMap<String, u64>) -> Vec<(String, String)> {
     let mut by_end: Vec<_> = unhealthy.iter().collect();
     by_end.sort_by_key(|(_, until_ms)| std::cmp::Reverse(**until_ms));
@@ -146,8 +147,7 @@ fn say_health(unhealthy: &BTreeMap<String, u64>) -> Vec<(String, String)> {
     said
 }
 
-/// The live nodes as they describe themselves. Of a node that started again only the last start counts, and one that does not say
-/// where it is does not count at all.
+/// Builds the view of live nodes. Uses only the newest generation of each node, and skips nodes with incomplete state.
 pub(super) fn view<'a>(live: impl IntoIterator<Item = (&'a ChitchatId, &'a NodeState)>) -> View {
     let mut view = View::new();
     for (id, state) in live {
@@ -194,7 +194,7 @@ impl Peer {
 }
 
 impl Duty {
-    /// As it is said, and shown.
+    /// The name used in gossip and shown to operators.
     pub fn name(self) -> &'static str {
         match self {
             Self::Serving => "serving",

@@ -1,4 +1,4 @@
-//! The cluster's certificate authority: it says which key is which node's.
+//! The cluster's certificate authority (CA), which issues node certificates.
 
 use std::fmt;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -16,15 +16,15 @@ use super::token::Fingerprint;
 use super::{ClusterId, NodeName};
 
 const DAY_HOURS: u64 = 24;
-/// A node's certificate holds for a year.
+/// A node certificate is valid for one year.
 pub const LEAF_LIFE: Duration = Duration::from_hours(365 * DAY_HOURS);
-/// It is renewed after three fifths of it: more than four months are left to notice that something is wrong.
+/// It is renewed after three fifths of its lifetime, which leaves over four months to notice a problem.
 pub const RENEW_AFTER: Duration = Duration::from_hours(219 * DAY_HOURS);
 const AUTHORITY_LIFE: Duration = Duration::from_hours(20 * 365 * DAY_HOURS);
-/// Certificates hold from before they were made: the reader's clock may be behind.
+/// Certificates are backdated, because the verifier's clock may be behind.
 const BACKDATED: Duration = Duration::from_hours(DAY_HOURS);
 
-/// The authority with its key (ECDSA on P-256).
+/// The CA certificate and its private key (ECDSA P-256).
 pub struct Authority {
     cluster: ClusterId,
     certificate: CertificateDer<'static>,
@@ -32,14 +32,14 @@ pub struct Authority {
 }
 
 impl Authority {
-    /// A new cluster's.
+    /// Creates the CA of a new cluster.
     pub fn create(cluster: ClusterId, now: SystemTime) -> Self {
         let key = new_key();
         let certificate = written(parameters(cluster, now).self_signed(&key));
         Self { cluster, certificate, issuer: Issuer::new(parameters(cluster, now), key) }
     }
 
-    /// The authority whose certificate and sealed key the cluster keeps.
+    /// Loads the CA from the certificate and the encrypted key that the cluster stores.
     pub fn open(
         cluster: ClusterId,
         certificate: &[u8],
@@ -56,26 +56,26 @@ impl Authority {
         if parsed.subject_public_key_info().as_ref() != key.subject_public_key_info() {
             return Err(AuthorityError::OfAnotherKey);
         }
-        // A certificate names its issuer by subject and key, and those are the same whenever the parameters are made.
+        // A certificate identifies its issuer by subject and key, so the time in these parameters does not matter.
         Ok(Self { cluster, certificate, issuer: Issuer::new(parameters(cluster, UNIX_EPOCH), key) })
     }
 
-    /// Its certificate, in DER.
+    /// The CA certificate, in DER.
     pub fn certificate(&self) -> &CertificateDer<'static> {
         &self.certificate
     }
 
-    /// How newcomers know it.
+    /// The fingerprint by which joining nodes verify the CA.
     pub fn fingerprint(&self) -> Fingerprint {
         Fingerprint::of(&self.certificate)
     }
 
-    /// Its key as it may lie in the replicated state.
+    /// The private key, encrypted for storage in the replicated state.
     pub fn sealed_key(&self, secret: &ClusterSecret) -> Vec<u8> {
         secret.seal(self.cluster, Purpose::Authority, self.issuer.key().serialized_der())
     }
 
-    /// A certificate for a node. `public_key` is a point on P-256, not compressed.
+    /// Issues a node certificate. `public_key` is an uncompressed P-256 point.
     pub fn issue(
         &self,
         node: u64,
@@ -100,20 +100,20 @@ impl Authority {
     }
 }
 
-/// A key for certificates.
+/// Generates a key pair for a certificate.
 pub(super) fn new_key() -> KeyPair {
-    KeyPair::generate().expect("the operating system gives random bytes")
+    KeyPair::generate().expect("the operating system provides randomness")
 }
 
 fn written(signed: Result<Certificate, rcgen::Error>) -> CertificateDer<'static> {
-    signed.expect("nothing in our parameters can't be written in DER").der().clone()
+    signed.expect("the parameters are always encodable as DER").der().clone()
 }
 
 fn host_name(name: NodeName) -> SanType {
     SanType::DnsName(name.to_string().try_into().expect("a node's name is ASCII"))
 }
 
-/// A public key as it is in a certificate.
+/// A raw P-256 public key.
 struct Point<'a>(&'a [u8]);
 
 impl PublicKeyData for Point<'_> {
@@ -129,7 +129,7 @@ impl PublicKeyData for Point<'_> {
 fn parameters(cluster: ClusterId, now: SystemTime) -> CertificateParams {
     let mut parameters = CertificateParams::default();
     parameters.distinguished_name = common_name(&format!("Tollgate cluster {cluster}"));
-    // It signs nodes, and nobody who signs.
+    // The CA may sign node certificates, but no intermediate CAs.
     parameters.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     parameters.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     parameters.serial_number = Some(serial_number());
@@ -143,14 +143,14 @@ fn common_name(name: &str) -> DistinguishedName {
     distinguished
 }
 
-/// Random, and a positive number: RFC 5280, section 4.1.2.2.
+/// A random positive number, as required by RFC 5280, section 4.1.2.2.
 fn serial_number() -> SerialNumber {
     let mut bytes: [u8; 16] = rand::random();
     bytes[0] &= 0x7f;
     SerialNumber::from_slice(&bytes)
 }
 
-/// rcgen's moments are those of the crate `time`: 1970 is asked of it, and the rest is distance.
+/// Sets the validity period. rcgen uses types of the `time` crate, so the dates are built as offsets from 1970.
 fn limit(parameters: &mut CertificateParams, now: SystemTime, life: Duration) {
     let since = now.duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO);
     let epoch = rcgen::date_time_ymd(1970, 1, 1);
@@ -164,22 +164,22 @@ impl fmt::Debug for Authority {
     }
 }
 
-/// Why the authority can't be used, or signs nothing.
+/// An error from loading the CA or issuing a certificate.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AuthorityError {
-    /// Its key can't be opened or read.
-    #[error("the key of the cluster's authority: {0}")]
+    /// The private key cannot be decrypted or parsed.
+    #[error("invalid cluster CA key: {0}")]
     Key(String),
-    /// Its certificate can't be read.
-    #[error("the certificate of the cluster's authority: {0}")]
+    /// The certificate cannot be parsed.
+    #[error("invalid cluster CA certificate: {0}")]
     Certificate(String),
-    /// Certificate and key do not belong together.
-    #[error("certificate and key of the cluster's authority do not belong together")]
+    /// The certificate does not match the private key.
+    #[error("the cluster CA certificate does not match its key")]
     OfAnotherKey,
-    /// What should be certified is no public key on P-256.
-    #[error("expected a public key on P-256 (65 bytes, not compressed), {bytes} bytes came")]
+    /// The key to certify is not a P-256 public key.
+    #[error("expected an uncompressed P-256 public key (65 bytes), got {bytes} bytes")]
     PublicKey {
-        /// How long it is.
+        /// The key's length.
         bytes: usize,
     },
 }

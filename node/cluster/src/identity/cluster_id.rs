@@ -1,4 +1,4 @@
-//! A cluster's id: random, so that two clusters never have the same.
+//! The cluster ID, which is random so that it is unique.
 
 use std::fmt;
 use std::str::FromStr;
@@ -7,27 +7,27 @@ use serde::{Deserialize, Serialize};
 
 use super::decode_hex;
 
-/// 128 bits, of which 126 are random: written down, the first digit is a letter, so that the id can end a host name.
-/// (A name that ends in a number is an address, says the URL standard, and rustls.)
+/// A 128-bit ID with 126 random bits. Its first hex digit is always a letter, so that the ID can be the last label of a
+/// host name. The URL standard and rustls treat a name that ends in a number as an IP address.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ClusterId([u8; 16]);
 
 const LETTER: u8 = 0xc0;
 
 impl ClusterId {
-    /// Another one than there ever was.
+    /// Generates a new ID.
     pub fn random() -> Self {
         let mut bytes: [u8; 16] = rand::random();
         bytes[0] |= LETTER;
         Self(bytes)
     }
 
-    /// The id that these bytes are, if they are one.
+    /// Returns `None` if the bytes are not a valid ID.
     pub fn from_bytes(bytes: [u8; 16]) -> Option<Self> {
         (bytes[0] & LETTER == LETTER).then_some(Self(bytes))
     }
 
-    /// Its bytes.
+    /// The ID as bytes.
     pub fn bytes(self) -> [u8; 16] {
         self.0
     }
@@ -50,7 +50,7 @@ impl FromStr for ClusterId {
 
     fn from_str(text: &str) -> Result<Self, String> {
         decode_hex(text).and_then(Self::from_bytes).ok_or_else(|| {
-            format!("expected a cluster id (32 hexadecimal digits, the first c to f), `{text}` came")
+            format!("expected a cluster ID (32 hexadecimal digits, starting with c to f), got `{text}`")
         })
     }
 }

@@ -1,4 +1,4 @@
-//! Certificates from files: the operator's own, read again when they change.
+//! Operator-provided certificates, which are read from files and reloaded when they change.
 
 use std::fmt;
 use std::fs;
@@ -9,42 +9,42 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
 use super::NodeName;
 
-/// A certificate with the chain up to its authority, and its key.
+/// A certificate chain and its private key.
 #[derive(Debug, PartialEq)]
 pub struct Leaf {
-    /// The node's own certificate first.
+    /// The chain, starting with the node's certificate.
     pub chain: Vec<CertificateDer<'static>>,
-    /// Its key.
+    /// The private key.
     pub key: PrivateKeyDer<'static>,
 }
 
-/// Where the operator's certificates lie, in PEM.
+/// The paths of the operator's PEM files.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CertificateFiles {
-    /// The node's certificate and what lies between it and its root.
+    /// The node's certificate and any intermediates.
     pub certificate: PathBuf,
-    /// Its key.
+    /// The private key.
     pub key: PathBuf,
-    /// Roots that are trusted beside the cluster's own authority.
+    /// Root certificates to trust in addition to the cluster CA.
     pub roots: PathBuf,
 }
 
-/// What was in them.
+/// The contents of the operator's certificate files.
 #[derive(Clone, Debug, PartialEq)]
 pub struct OwnCertificates {
-    /// What the node shows.
+    /// The certificate that the node presents.
     pub leaf: Leaf,
-    /// What it trusts, too.
+    /// Additional trusted roots.
     pub roots: Vec<CertificateDer<'static>>,
 }
 
 impl CertificateFiles {
-    /// Reads them. The certificate must be for `name`.
+    /// Reads the files. The certificate must be issued for `name`.
     pub fn read(&self, name: NodeName) -> Result<OwnCertificates, FileError> {
         let chain = certificates(&self.certificate)?;
         let found = NodeName::of(&chain[0]).map_err(|why| FileError::new(&self.certificate, why))?;
         if found != name {
-            let why = format!("expected a certificate for {name}, one for {found} came");
+            let why = format!("expected a certificate for {name}, got one for {found}");
             return Err(FileError::new(&self.certificate, why));
         }
         let key = PrivateKeyDer::from_pem_slice(&content(&self.key)?)
@@ -52,7 +52,7 @@ impl CertificateFiles {
         Ok(OwnCertificates { leaf: Leaf { chain, key }, roots: certificates(&self.roots)? })
     }
 
-    /// They could not be read at all.
+    /// Creates the error for files that could not be read at all.
     pub(crate) fn unreadable(&self, why: &impl fmt::Display) -> FileError {
         FileError::new(&self.certificate, why.to_string())
     }
@@ -68,7 +68,7 @@ fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, FileError> 
     let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&content(path)?).collect();
     let certificates = certificates.map_err(|why| FileError::new(path, why.to_string()))?;
     if certificates.is_empty() {
-        return Err(FileError::new(path, "expected a certificate in PEM, there is none".to_owned()));
+        return Err(FileError::new(path, "the file contains no PEM certificate".to_owned()));
     }
     Ok(certificates)
 }
@@ -77,13 +77,13 @@ fn content(path: &Path) -> Result<Vec<u8>, FileError> {
     fs::read(path).map_err(|why| FileError::new(path, why.to_string()))
 }
 
-/// A file that can't be used.
+/// A certificate or key file that cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{path}: {why}")]
 pub struct FileError {
-    /// Which one.
+    /// The file's path.
     pub path: PathBuf,
-    /// What was expected and what came.
+    /// The cause.
     pub why: String,
 }
 

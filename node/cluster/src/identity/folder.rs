@@ -1,27 +1,28 @@
-//! The data folder: one process at a time, files replaced whole, readable by their owner only.
+//! The data folder. One process uses it at a time, and its files are replaced atomically and readable only by their
+//! owner.
 
 use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
 use std::io::{self, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-/// A folder that is ours as long as this lives.
+/// A data folder that stays locked until this value is dropped.
 #[derive(Debug)]
 pub struct Folder {
     path: PathBuf,
-    /// The lock goes with the process, however it ends.
+    /// The operating system releases the lock however the process exits.
     _lock: File,
 }
 
 const LOCK: &str = "lock";
-/// No file that is read whole is longer; whatever is longer is none of ours.
+/// The size limit for reading a file. Tollgate never writes a larger one.
 const MOST_BYTES: u64 = 1 << 20;
 
 impl Folder {
-    /// Takes the folder, and makes it if it is not there.
+    /// Locks the folder, creating it if necessary.
     pub fn open(path: &Path) -> Result<Self, FolderError> {
         let failed = |what| move |source| FolderError::io(what, path, source);
-        DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(failed("make"))?;
+        DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(failed("create"))?;
         let file = path.join(LOCK);
         let options =
             OpenOptions::new().read(true).write(true).create(true).truncate(false).mode(0o600).open(&file);
@@ -30,23 +31,23 @@ impl Folder {
             Ok(()) => {}
             Err(TryLockError::WouldBlock) => {
                 let mut pid = String::new();
-                // Best effort: the pid only helps to find the other one.
+                // Best effort: the PID only helps to find the other process.
                 let _unread = lock.read_to_string(&mut pid);
                 return Err(FolderError::Used { path: path.to_owned(), pid: pid.trim().parse().ok() });
             }
             Err(TryLockError::Error(source)) => return Err(FolderError::io("lock", path, source)),
         }
         let pid = format!("{}\n", std::process::id());
-        lock.set_len(0).and_then(|()| lock.write_all(pid.as_bytes())).map_err(failed("write the lock of"))?;
+        lock.set_len(0).and_then(|()| lock.write_all(pid.as_bytes())).map_err(failed("write the lock file in"))?;
         Ok(Self { path: path.to_owned(), _lock: lock })
     }
 
-    /// Where it is.
+    /// The folder's path.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// A file's content; None if there is none.
+    /// Reads a file. Returns `None` if it does not exist.
     pub(crate) fn read(&self, name: &str) -> Result<Option<Vec<u8>>, FolderError> {
         let path = self.path.join(name);
         let file = match File::open(&path) {
@@ -58,12 +59,12 @@ impl Folder {
         let read = file.take(MOST_BYTES + 1).read_to_end(&mut content);
         read.map_err(|source| FolderError::io("read", &path, source))?;
         if content.len() as u64 > MOST_BYTES {
-            return Err(self.damaged(name, format!("expected at most {MOST_BYTES} bytes, more came")));
+            return Err(self.damaged(name, format!("the file is larger than {MOST_BYTES} bytes")));
         }
         Ok(Some(content))
     }
 
-    /// Replaces a file: after a power cut it is the old one or the new one, and the new one once this has returned.
+    /// Replaces a file atomically. The new content is durable when this returns.
     pub(crate) fn replace(&self, name: &str, content: &[u8]) -> Result<(), FolderError> {
         let (path, draft) = (self.path.join(name), self.path.join(format!("{name}.new")));
         let write = || {
@@ -77,7 +78,7 @@ impl Folder {
         write().map_err(|source| FolderError::io("write", &path, source))
     }
 
-    /// Removes a file, if there is one.
+    /// Removes a file if it exists.
     pub(crate) fn remove(&self, name: &str) -> Result<(), FolderError> {
         let path = self.path.join(name);
         match fs::remove_file(&path) {
@@ -92,48 +93,48 @@ impl Folder {
     }
 }
 
-/// Why a data folder can't be used. Nothing in it was changed.
+/// An error from using a data folder. The folder's contents are unchanged.
 #[derive(Debug, thiserror::Error)]
 pub enum FolderError {
-    /// Another process uses it.
+    /// Another process has locked the folder.
     #[error(
         "{path}: the data folder is in use by {}",
         .pid.map_or("another process".to_owned(), |pid| format!("process {pid}"))
     )]
     Used {
-        /// Which folder.
+        /// The folder's path.
         path: PathBuf,
-        /// Which process, if it said so.
+        /// The other process's ID, if known.
         pid: Option<u32>,
     },
-    /// The operating system refused.
-    #[error("can't {what} {path}: {source}")]
+    /// An I/O operation failed.
+    #[error("cannot {what} {path}: {source}")]
     Io {
-        /// What was tried.
+        /// The operation, as a verb.
         what: &'static str,
-        /// With what.
+        /// The file or folder.
         path: PathBuf,
-        /// Why not.
+        /// The underlying error.
         source: io::Error,
     },
-    /// A file is not what was written.
-    #[error("{path} is damaged: {why}. Restore it from a copy, or start with an empty folder, as a new node")]
+    /// A file is corrupt.
+    #[error("{path} is corrupt: {why}. Restore it from a backup, or start as a new node with an empty folder")]
     Damaged {
-        /// Which one.
+        /// The file's path.
         path: PathBuf,
-        /// What was expected and what came.
+        /// What is wrong with the file.
         why: String,
     },
-    /// A file was written by a newer program.
+    /// A file was written by a newer version of Tollgate.
     #[error(
-        "{path} has format {got}, this program knows formats up to {known}: use the newer program that wrote it"
+        "{path} has format {got}, but this version supports up to {known}: run the newer Tollgate that wrote it"
     )]
     Newer {
-        /// Which one.
+        /// The file's path.
         path: PathBuf,
-        /// The newest format that this program knows.
+        /// The newest supported format version.
         known: u32,
-        /// The file's.
+        /// The file's format version.
         got: u32,
     },
 }

@@ -1,4 +1,4 @@
-//! A node's place in its cluster, as its data folder remembers it.
+//! A node's identity, as stored in its data folder.
 
 use std::fmt;
 use std::path::Path;
@@ -19,35 +19,35 @@ use super::{ClusterId, Newcomer, NodeName};
 
 const FILE: Form = Form { name: "identity", magic: *b"TGID", format: 1 };
 const TOKEN: &str = "join-token";
-/// Linux makes another one at each boot of the machine.
+/// Linux generates a new ID at each boot.
 const BOOT: &str = "/proc/sys/kernel/random/boot_id";
 
-/// What a data folder holds.
+/// The result of opening a data folder.
 #[derive(Debug)]
 pub enum Found {
-    /// Nothing: a new node, that founds a cluster or joins one.
+    /// The folder has no identity. The node must bootstrap a cluster or join one.
     Nobody(Folder),
-    /// A node that was here before. Its incarnation is a new one already.
+    /// The folder belongs to an existing node. Its incarnation has already been incremented.
     Known(Box<Home>),
 }
 
-/// A node of a cluster, with the folder that it lives in.
+/// A node's identity and its locked data folder.
 pub struct Home {
     folder: Folder,
     written: Written,
     since: Since,
 }
 
-/// What happened between the last run in this folder and this one.
+/// What kind of restart happened since the previous run in this folder.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Since {
-    /// There was none.
+    /// This is the first run.
     First,
-    /// A process ended: whatever it had written is there.
+    /// Only the process restarted, so everything that it wrote is intact.
     SameBoot,
-    /// The machine was started again: what was not flushed may be lost.
+    /// The machine rebooted, so unsynced writes may be lost.
     OtherBoot,
-    /// This system does not say. To be read as the other boot.
+    /// The system provides no boot ID. Treat this as a reboot.
     Unknown,
 }
 
@@ -59,7 +59,7 @@ struct Written {
     boot: String,
     secret: ClusterSecret,
     authority: Vec<u8>,
-    /// The founder's, for as long as the cluster's first entry may not be there yet.
+    /// The encrypted CA key, on the bootstrap node only. It is needed until the cluster's first entry is committed.
     sealed_authority: Option<Vec<u8>>,
     certificate: Vec<u8>,
     key: Vec<u8>,
@@ -67,12 +67,12 @@ struct Written {
 }
 
 impl Home {
-    /// Whether the folder is a node's already.
+    /// Whether the folder already contains a node identity.
     pub fn is_in(folder: &Path) -> bool {
         folder.join(FILE.name).exists()
     }
 
-    /// What is in the folder. A node that was here before begins a new incarnation, which is on the disk before it is used.
+    /// Loads the identity, if there is one. An existing node starts a new incarnation, which is persisted before use.
     pub fn open(folder: Folder) -> Result<Found, FolderError> {
         let Some(mut written) = FILE.read::<Written>(&folder)? else { return Ok(Found::Nobody(folder)) };
         let boot = boot();
@@ -88,13 +88,13 @@ impl Home {
         Ok(Found::Known(Box::new(Self { folder, written, since })))
     }
 
-    /// The first node of a new cluster, with the id `node`. Its join token is in the folder.
+    /// Creates a new cluster's first node, with the ID `node`, and writes the join token to the folder.
     pub fn found(folder: Folder, node: u64, now: SystemTime) -> Result<Self, FolderError> {
         let (cluster, secret) = (ClusterId::random(), ClusterSecret::random());
         let authority = Authority::create(cluster, now);
         let key = new_key();
         let certificate = issued(&authority, node, &key, now);
-        // The token first: a folder with an identity has one.
+        // Write the token first, so that it exists whenever the identity does.
         write_token(&folder, &JoinToken::new(cluster, authority.fingerprint(), None))?;
         let sealed_authority = Some(authority.sealed_key(&secret));
         let authority = authority.certificate().to_vec();
@@ -102,7 +102,7 @@ impl Home {
         Self::move_in(folder, Admitted { cluster, admission, key }, sealed_authority, now)
     }
 
-    /// A node that was let in.
+    /// Stores the identity of a node that has just joined.
     pub fn joined(folder: Folder, admitted: Admitted, now: SystemTime) -> Result<Self, FolderError> {
         let home = Self::move_in(folder, admitted, None, now)?;
         Newcomer::forget(&home.folder)?;
@@ -135,61 +135,61 @@ impl Home {
         Ok(Self { folder, written, since: Since::First })
     }
 
-    /// Its cluster and its id.
+    /// The node's ID and cluster.
     pub fn name(&self) -> NodeName {
         NodeName { node: self.written.node, cluster: self.written.cluster }
     }
 
-    /// Begins another incarnation while the process goes on: its session was lost. It is on the disk before it is used.
+    /// Starts a new incarnation without a restart, after the session was lost. It is persisted before use.
     pub fn begin_again(&mut self) -> Result<u64, FolderError> {
         self.written.incarnation += 1;
         FILE.replace(&self.folder, &self.written)?;
         Ok(self.written.incarnation)
     }
 
-    /// Which start of the machine this is; one that was never used before where the machine does not say.
+    /// The machine's boot ID, or a random value if the system provides none.
     pub fn boot(&self) -> [u8; 16] {
         let hex: String = self.written.boot.chars().filter(char::is_ascii_hexdigit).collect();
         u128::from_str_radix(&hex, 16).map_or_else(|_| rand::random(), u128::to_be_bytes)
     }
 
-    /// Which run of the node this is: larger than all before.
+    /// The number of this run, which is greater than all earlier ones.
     pub fn incarnation(&self) -> u64 {
         self.written.incarnation
     }
 
-    /// What happened since the run before.
+    /// What kind of restart preceded this run.
     pub fn since(&self) -> Since {
         self.since
     }
 
-    /// The cluster's secret.
+    /// The cluster secret.
     pub fn secret(&self) -> &ClusterSecret {
         &self.written.secret
     }
 
-    /// The certificate of the cluster's authority.
+    /// The cluster's CA certificate.
     pub fn authority(&self) -> CertificateDer<'static> {
         CertificateDer::from(self.written.authority.clone())
     }
 
-    /// The key of the authority, sealed, if this node founded the cluster: for the cluster's first entry.
+    /// The encrypted CA key for the cluster's first entry, if this node bootstrapped the cluster.
     pub fn sealed_authority(&self) -> Option<&[u8]> {
         self.written.sealed_authority.as_deref()
     }
 
-    /// The certificate that the cluster gave this node, with its key.
+    /// The node's certificate from the cluster CA, with its private key.
     pub fn leaf(&self) -> Leaf {
         let chain = vec![CertificateDer::from(self.written.certificate.clone()), self.authority()];
         Leaf { chain, key: PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(self.written.key.clone())) }
     }
 
-    /// Whether it is time for [`renew`](Self::renew).
+    /// Whether it is time to call [`renew`](Self::renew).
     pub fn renewal_is_due(&self, now: SystemTime) -> bool {
         seconds(now).saturating_sub(self.written.issued_s) >= RENEW_AFTER.as_secs()
     }
 
-    /// Gives the node another certificate for another year, and another key.
+    /// Generates a new key and issues a certificate that is valid for another year.
     pub fn renew(&mut self, authority: &Authority, now: SystemTime) -> Result<(), FolderError> {
         let key = new_key();
         self.written.certificate = issued(authority, self.written.node, &key, now).to_vec();
@@ -198,7 +198,7 @@ impl Home {
         FILE.replace(&self.folder, &self.written)
     }
 
-    /// The join token that lies in the folder; only nodes that founded the cluster or replaced the token have one.
+    /// Reads the join token from the folder. Only the node that bootstrapped the cluster or rotated the token has one.
     pub fn token(&self) -> Result<Option<JoinToken>, FolderError> {
         let Some(text) = self.folder.read(TOKEN)? else { return Ok(None) };
         let token = String::from_utf8(text).map_err(|_| "expected one line of ASCII".to_owned());
@@ -206,12 +206,12 @@ impl Home {
         token.map(Some).map_err(|why| self.folder.damaged(TOKEN, why))
     }
 
-    /// A token that replaces the one before once its hash is in the replicated state; then [`keep_token`](Self::keep_token).
+    /// Generates a token, which takes effect once its hash is in the replicated state. Then store it with `save_token`.
     pub fn new_token(&self, expires: Option<SystemTime>) -> JoinToken {
         JoinToken::new(self.written.cluster, Fingerprint::of(&self.written.authority), expires)
     }
 
-    /// Takes the folder's token away unless it is the one of this hash: it lets nobody in any more.
+    /// Removes the folder's token unless it matches the current hash, because a replaced token is no longer valid.
     pub fn drop_old_token(&self, now: Option<TokenHash>) -> Result<(), FolderError> {
         match self.token()? {
             Some(token) if Some(token.hash()) != now => self.folder.remove(TOKEN),
@@ -219,14 +219,14 @@ impl Home {
         }
     }
 
-    /// Puts a token into the folder, readable by its owner only.
+    /// Writes a token to the folder, readable only by its owner.
     pub fn keep_token(&self, token: &JoinToken) -> Result<(), FolderError> {
         write_token(&self.folder, token)
     }
 }
 
 fn issued(authority: &Authority, node: u64, key: &KeyPair, now: SystemTime) -> CertificateDer<'static> {
-    authority.issue(node, key.public_key_raw(), now).expect("our keys are on P-256")
+    authority.issue(node, key.public_key_raw(), now).expect("generated keys are P-256")
 }
 
 fn write_token(folder: &Folder, token: &JoinToken) -> Result<(), FolderError> {
@@ -243,7 +243,7 @@ fn seconds(at: SystemTime) -> u64 {
 
 impl fmt::Debug for Home {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Home({}, incarnation {})", self.name(), self.written.incarnation)
+        write!(f, "NodeIdentity({}, incarnation {})", self.name(), self.written.incarnation)
     }
 }
 

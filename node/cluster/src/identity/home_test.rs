@@ -59,13 +59,13 @@ fn a_folder_that_is_damaged_or_newer_is_refused_and_left_as_it_is() {
     let whole = fs::read(&file).unwrap();
     let newer = [&whole[..4], &9_u32.to_le_bytes(), &whole[8..]].concat();
     let longer = [whole.as_slice(), &[0]].concat();
-    let mut cases = vec![(newer, "has format 9, this program knows formats up to 1"), (longer, "checksum")];
-    cases.extend((0..whole.len()).step_by(7).map(|length| (whole[..length].to_vec(), "is damaged")));
+    let mut cases = vec![(newer, "has format 9, but this version supports up to 1"), (longer, "checksum")];
+    cases.extend((0..whole.len()).step_by(7).map(|length| (whole[..length].to_vec(), "is corrupt")));
     // The format's bytes are left out: they make it a newer one.
     for at in (0..4).chain(8..whole.len()).step_by(5) {
         let mut flipped = whole.clone();
         flipped[at] ^= 4;
-        cases.push((flipped, "is damaged"));
+        cases.push((flipped, "is corrupt"));
     }
     for (content, expected) in cases {
         fs::write(&file, &content).unwrap();
@@ -103,7 +103,7 @@ fn a_newcomer_asks_with_the_same_key_until_it_is_in() {
     let wrong = [
         (admission(8, &key, &authority), "node-8."),
         (admission(7, stranger.public_key_raw(), &authority), "another key"),
-        (admission(7, &key, &other), "the authority that the token names"),
+        (admission(7, &key, &other), "does not match the fingerprint in the join token"),
     ];
     for (admission, expected) in wrong {
         let error = Newcomer::of(&folder).unwrap().admitted(&token, admission).unwrap_err();

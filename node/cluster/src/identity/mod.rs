@@ -1,20 +1,20 @@
-//! Who a node is, and who may speak to it: cluster id, node id, certificates, join token, and the folder that remembers them.
+//! Node identity and authentication: cluster ID, node ID, certificates, the join token and the folder that stores them.
 //!
 //! ```text
 //!  data folder (0700, one process)
-//!    lock        held while a process runs; says its pid
-//!    identity    cluster, node, incarnation, the cluster's secret, certificate and key: one file, replaced whole
-//!    joining     what a newcomer asks with, until it was let in: asked twice, it is the same newcomer
-//!    join-token  what lets others in
+//!    lock        held while a process runs; contains its PID
+//!    identity    cluster, node, incarnation, cluster secret, certificate and key; replaced atomically
+//!    joining     request ID and key of a join in progress, so that a retry is recognized as the same node
+//!    join-token  the token that other nodes use to join
 //! ```
 //!
-//! **The authority.** The first node makes the cluster's certificate authority. Whoever is asked must be able to let a
-//! newcomer in, so its key is on every node: in the replicated state, sealed under a key that is derived from the cluster's
-//! secret, which a newcomer is given as it joins. A node can therefore renew its own certificate without asking anybody,
-//! and a node that was broken into can speak for all of them, which, holding the replica, it could anyway.
+//! **Certificate authority.** The first node creates the cluster CA. Any node must be able to admit a new one, so the
+//! CA key is in the replicated state. It is encrypted with a key derived from the cluster secret, which each node
+//! receives when it joins. A node can therefore renew its own certificate. A compromised node can impersonate all
+//! others, but it already has the full replicated state.
 //!
-//! **The operator's own certificates.** They are trusted beside the cluster's authority, not in its place, since a node's
-//! name (`node-<id>.<cluster>`) is known only after it has joined. They must carry that name.
+//! **Operator-provided certificates.** They are trusted in addition to the cluster CA, not instead of it, because they
+//! must contain the node's name (`node-<id>.<cluster>`), which is known only after the node has joined.
 
 pub mod authority;
 mod cluster_id;

@@ -1,4 +1,4 @@
-//! What a node's certificate says: `node-<id>.<cluster>`.
+//! The name in a node's certificate: `node-<id>.<cluster>`.
 
 use std::fmt;
 use std::str::FromStr;
@@ -8,45 +8,45 @@ use webpki::EndEntityCert;
 
 use super::ClusterId;
 
-/// A node of a cluster, as its certificate names it, and as it is asked for in a handshake.
+/// Identifies a node in its certificate and in the TLS server name (SNI).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NodeName {
-    /// Its Raft id.
+    /// The node's Raft ID.
     pub node: u64,
-    /// Whose.
+    /// The node's cluster.
     pub cluster: ClusterId,
 }
 
 impl NodeName {
-    /// The first name of a node in a certificate. What it is worth, whoever checked the signatures knows.
+    /// Returns the first node name in a certificate. Does not verify the certificate.
     pub fn of(certificate: &CertificateDer<'_>) -> Result<Self, String> {
         let parsed = EndEntityCert::try_from(certificate).map_err(|error| format!("certificate: {error}"))?;
         let names: Vec<&str> = parsed.valid_dns_names().collect();
         let ours = names.iter().find_map(|name| name.parse().ok());
         ours.ok_or_else(|| {
-            format!("expected a certificate for `node-<id>.<cluster>`, one for [{}] came", names.join(", "))
+            format!("expected a certificate for `node-<id>.<cluster>`, got one for [{}]", names.join(", "))
         })
     }
 
-    /// The name as TLS asks for it.
+    /// The name as a TLS server name.
     pub fn server_name(&self) -> ServerName<'static> {
         dns_name(self.to_string())
     }
 }
 
-/// What a newcomer asks for: any node of the cluster.
+/// The server name that a joining node requests. Any node of the cluster accepts it.
 pub(crate) fn reception(cluster: ClusterId) -> ServerName<'static> {
     dns_name(format!("join.{cluster}"))
 }
 
-/// The cluster that somebody asks for by a name of either kind.
+/// Extracts the cluster ID from a node name or a join server name.
 pub(crate) fn cluster_asked_for(name: &str) -> Option<ClusterId> {
     name.split_once('.')?.1.parse().ok()
 }
 
 fn dns_name(name: String) -> ServerName<'static> {
     let name = DnsName::try_from(name)
-        .expect("two short labels of letters, digits and a hyphen; the last begins with a letter");
+        .expect("both labels are valid DNS labels, and the last one starts with a letter");
     ServerName::DnsName(name)
 }
 
@@ -60,12 +60,12 @@ impl FromStr for NodeName {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let wrong = || format!("expected `node-<id>.<cluster>`, `{text}` came");
+        let wrong = || format!("expected `node-<id>.<cluster>`, got `{text}`");
         let (node, cluster) =
             text.strip_prefix("node-").and_then(|rest| rest.split_once('.')).ok_or_else(wrong)?;
         let name =
             Self { node: node.parse().map_err(|_| wrong())?, cluster: cluster.parse().map_err(|_| wrong())? };
-        // One spelling a node: `node-007` is nobody.
+        // Accept only the canonical spelling, so that `node-007` is rejected.
         if name.to_string() == text { Ok(name) } else { Err(wrong()) }
     }
 }

@@ -1,4 +1,5 @@
-//! A node on its way in. It remembers what it asks with, so that asking again after a lost answer is not another node.
+//! A node that is joining a cluster. Its request is persisted, so that a retry after a lost response does not register
+//! a second node.
 
 use std::fmt;
 
@@ -14,27 +15,27 @@ use super::secret::ClusterSecret;
 use super::token::{Fingerprint, JoinToken};
 use super::{ClusterId, NodeName};
 
-/// A node that has no id yet.
+/// A node that has no ID yet.
 pub struct Newcomer {
-    /// What the cluster tells its attempts by.
+    /// The request ID, by which the cluster recognizes retries.
     pub request: [u8; 16],
     key: KeyPair,
 }
 
-/// What a newcomer is given.
+/// The credentials that the cluster returns to a joining node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Admission {
-    /// Its Raft id.
+    /// The node's Raft ID.
     pub node: u64,
-    /// Its certificate, in DER.
+    /// The node's certificate, in DER.
     pub certificate: Vec<u8>,
-    /// The certificate of the cluster's authority, in DER.
+    /// The cluster's CA certificate, in DER.
     pub authority: Vec<u8>,
-    /// What only nodes know.
+    /// The cluster secret.
     pub secret: ClusterSecret,
 }
 
-/// A newcomer that was let in by the cluster that it meant.
+/// A joining node whose credentials were verified against the join token.
 pub struct Admitted {
     pub(super) cluster: ClusterId,
     pub(super) admission: Admission,
@@ -42,7 +43,7 @@ pub struct Admitted {
 }
 
 impl Admitted {
-    /// Who it is now.
+    /// The node's assigned name.
     pub fn name(&self) -> NodeName {
         NodeName { node: self.admission.node, cluster: self.cluster }
     }
@@ -57,7 +58,7 @@ struct Written {
 }
 
 impl Newcomer {
-    /// The one that this folder remembers, or a new one.
+    /// Loads the join in progress from the folder, or starts a new one.
     pub fn of(folder: &Folder) -> Result<Self, FolderError> {
         if let Some(Written { request, key }) = FILE.read(folder)? {
             let key = KeyPair::try_from(key).map_err(|why| folder.damaged(FILE.name, why.to_string()))?;
@@ -69,25 +70,26 @@ impl Newcomer {
         Ok(newcomer)
     }
 
-    /// The key that is to be certified: a point on P-256, not compressed.
+    /// The public key to certify, as an uncompressed P-256 point.
     pub fn public_key(&self) -> &[u8] {
         self.key.public_key_raw()
     }
 
-    /// Takes what the cluster gave, if it is what was asked for: the token's cluster, and a certificate for this key.
+    /// Verifies that the credentials are from the token's cluster and CA, and that the certificate is for this node's
+    /// key.
     pub fn admitted(self, token: &JoinToken, admission: Admission) -> Result<Admitted, String> {
         let certificate = CertificateDer::from(admission.certificate.as_slice());
         let (name, expected) =
             (NodeName::of(&certificate)?, NodeName { node: admission.node, cluster: token.cluster });
         if name != expected {
-            return Err(format!("expected a certificate for {expected}, one for {name} came"));
+            return Err(format!("expected a certificate for {expected}, got one for {name}"));
         }
         let parsed = ParsedCertificate::try_from(&certificate).map_err(|why| why.to_string())?;
         if parsed.subject_public_key_info().as_ref() != self.key.subject_public_key_info() {
-            return Err("expected a certificate for our key, one for another key came".to_owned());
+            return Err("expected a certificate for this node's key, got one for another key".to_owned());
         }
         if Fingerprint::of(&admission.authority) != token.fingerprint {
-            return Err("expected the authority that the token names, another one came".to_owned());
+            return Err("the CA certificate does not match the fingerprint in the join token".to_owned());
         }
         Ok(Admitted { cluster: token.cluster, admission, key: self.key })
     }
@@ -105,6 +107,6 @@ impl fmt::Debug for Admitted {
 
 impl fmt::Debug for Newcomer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Newcomer(..)")
+        f.write_str("JoiningNode(..)")
     }
 }

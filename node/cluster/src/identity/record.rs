@@ -1,14 +1,14 @@
-//! A file of the data folder as bytes: what it is, its format, a checksum, and the value in postcard.
+//! The encoding of files in the data folder: magic bytes, format version, checksum and a postcard value.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::folder::{Folder, FolderError};
 
-/// One kind of file.
+/// Describes one type of file.
 pub(super) struct Form {
     pub(super) name: &'static str,
-    /// The first bytes, so that no file is taken for another.
+    /// The first bytes, which identify the file type.
     pub(super) magic: [u8; 4],
     pub(super) format: u32,
 }
@@ -16,19 +16,15 @@ pub(super) struct Form {
 const HEAD: usize = 12;
 
 impl Form {
-    /// What the file says; None if there is none.
+    /// Reads and verifies the file. Returns `None` if it does not exist.
     pub(super) fn read<T: DeserializeOwned>(&self, folder: &Folder) -> Result<Option<T>, FolderError> {
         let Some(content) = folder.read(self.name)? else { return Ok(None) };
         let damaged = |why: String| folder.damaged(self.name, why);
         let Some((head, body)) = content.split_first_chunk::<HEAD>() else {
-            return Err(damaged(format!("expected at least {HEAD} bytes, {} came", content.len())));
+            return Err(damaged(format!("expected at least {HEAD} bytes, got {}", content.len())));
         };
         if head[..4] != self.magic {
-            return Err(damaged(format!(
-                "expected it to begin with {:?}, {:?} came",
-                self.magic,
-                &head[..4]
-            )));
+            return Err(damaged(format!("expected the magic bytes {:?}, got {:?}", self.magic, &head[..4])));
         }
         let number = |at: usize| u32::from_le_bytes(head[at..at + 4].try_into().expect("four bytes"));
         let (format, checksum) = (number(4), number(8));
@@ -38,17 +34,17 @@ impl Form {
         }
         let found = self.checksum(format, body);
         if checksum != found {
-            return Err(damaged(format!("expected the checksum {checksum:08x}, it is {found:08x}")));
+            return Err(damaged(format!("expected checksum {checksum:08x}, got {found:08x}")));
         }
         match postcard::take_from_bytes(body) {
             Ok((value, [])) => Ok(Some(value)),
-            Ok((_, rest)) => Err(damaged(format!("{} bytes too many", rest.len()))),
+            Ok((_, rest)) => Err(damaged(format!("{} unexpected trailing bytes", rest.len()))),
             Err(why) => Err(damaged(why.to_string())),
         }
     }
 
     pub(super) fn replace<T: Serialize>(&self, folder: &Folder, value: &T) -> Result<(), FolderError> {
-        let body = postcard::to_allocvec(value).expect("numbers, bytes and texts can be written");
+        let body = postcard::to_allocvec(value).expect("numbers, bytes and strings always serialize");
         let mut content = self.magic.to_vec();
         content.extend(self.format.to_le_bytes());
         content.extend(self.checksum(self.format, &body).to_le_bytes());

@@ -1,4 +1,4 @@
-//! The cluster's secret, and what is sealed under keys that are derived from it.
+//! The cluster secret, and encryption with keys derived from it.
 
 use std::fmt;
 
@@ -8,55 +8,55 @@ use serde::{Deserialize, Serialize};
 
 use super::ClusterId;
 
-/// 256 random bits that every node of a cluster holds and nobody else.
+/// 256 random bits known only to the nodes of one cluster.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterSecret([u8; 32]);
 
-/// What a derived key is for. Keys of different purposes, or of different clusters, have nothing in common.
+/// The purpose of a derived key. Keys for different purposes or clusters are independent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purpose {
-    /// The key of the certificate authority.
+    /// The private key of the certificate authority.
     Authority,
-    /// Keys of gossip that lie in the replicated state.
+    /// Gossip keys in the replicated state.
     GossipKeys,
-    /// Secrets in resources: credentials of providers.
+    /// Secrets in resources, such as provider credentials.
     Resources,
-    /// Ids of clients' sessions with servers of tools.
+    /// The IDs of clients' MCP sessions.
     Sessions,
 }
 
-/// Sealed bytes are: this, a random nonce, the ciphertext with its tag.
+/// The first byte of encrypted data. It is followed by a random nonce, the ciphertext and the tag.
 const FORMAT: u8 = 1;
 
 impl ClusterSecret {
-    /// A new cluster's.
+    /// Generates the secret of a new cluster.
     pub fn random() -> Self {
         Self(rand::random())
     }
 
-    /// The key for a purpose (HKDF with SHA-256, RFC 5869; the cluster's id is the salt).
+    /// Derives the key for a purpose, using HKDF-SHA256 (RFC 5869) with the cluster ID as salt.
     pub fn key(&self, cluster: ClusterId, purpose: Purpose) -> [u8; 32] {
         expanded(&hkdf::Salt::new(hkdf::HKDF_SHA256, &cluster.bytes()).extract(&self.0), purpose)
     }
 
-    /// Encrypts. The same bytes are never sealed to the same twice.
+    /// Encrypts with a random nonce, so equal inputs give different outputs.
     pub fn seal(&self, cluster: ClusterId, purpose: Purpose, plain: &[u8]) -> Vec<u8> {
         self.seal_as(cluster, purpose, (plain, ""))
     }
 
-    /// Decrypts what [`seal`](Self::seal) made under the same secret for the same purpose.
+    /// Decrypts data that `encrypt` produced with the same secret and purpose.
     pub fn open(&self, cluster: ClusterId, purpose: Purpose, sealed: &[u8]) -> Result<Vec<u8>, Unsealable> {
         self.open_as(cluster, purpose, (sealed, ""))
     }
 
-    /// Encrypts what belongs to `name`: under another name nobody opens it.
+    /// Encrypts data and binds it to `name`. Decryption with another name fails.
     pub fn seal_as(&self, cluster: ClusterId, purpose: Purpose, (plain, name): (&[u8], &str)) -> Vec<u8> {
         let nonce: [u8; aead::NONCE_LEN] = rand::random();
         let body = sealed(&self.cipher(cluster, purpose), nonce, &associated(purpose, name), plain);
         [&[FORMAT][..], &nonce, &body].concat()
     }
 
-    /// Decrypts what [`seal_as`](Self::seal_as) made for the same name.
+    /// Decrypts data that `encrypt_named` produced for the same name.
     pub fn open_as(
         &self,
         cluster: ClusterId,
@@ -81,7 +81,7 @@ impl ClusterSecret {
 
     fn cipher(&self, cluster: ClusterId, purpose: Purpose) -> LessSafeKey {
         let key = UnboundKey::new(&CHACHA20_POLY1305, &self.key(cluster, purpose));
-        LessSafeKey::new(key.expect("the cipher's key has 32 bytes"))
+        LessSafeKey::new(key.expect("the cipher takes a 32-byte key"))
     }
 }
 
@@ -100,7 +100,7 @@ fn expanded(extracted: &hkdf::Prk, purpose: Purpose) -> [u8; 32] {
     let info = [purpose.label().as_bytes()];
     let mut key = [0; 32];
     let filled = extracted.expand(&info, hkdf::HKDF_SHA256).and_then(|okm| okm.fill(&mut key));
-    filled.expect("32 bytes are one block of SHA-256");
+    filled.expect("32 bytes is within HKDF's output limit");
     key
 }
 
@@ -108,11 +108,11 @@ fn sealed(cipher: &LessSafeKey, nonce: [u8; aead::NONCE_LEN], associated: &[u8],
     let mut body = plain.to_vec();
     cipher
         .seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::from(associated), &mut body)
-        .expect("far below the 256 GiB that one nonce may cover");
+        .expect("the data is far below the limit of 256 GiB per nonce");
     body
 }
 
-/// No label contains a zero, so that no two pairs make the same bytes.
+/// Builds the associated data. Labels contain no zero byte, so the encoding is unambiguous.
 fn associated(purpose: Purpose, name: &str) -> Vec<u8> {
     let label = purpose.label().as_bytes();
     if name.is_empty() { label.to_vec() } else { [label, &[0], name.as_bytes()].concat() }
@@ -124,27 +124,27 @@ impl fmt::Debug for ClusterSecret {
     }
 }
 
-/// Sealed bytes that can't be opened.
+/// An error from decrypting data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unsealable {
-    /// Too few to be sealed ones.
-    #[error("{bytes} bytes are too few to be sealed ones")]
+    /// The data is too short.
+    #[error("the encrypted data is too short ({bytes} bytes)")]
     Short {
-        /// So many.
+        /// The data's length.
         bytes: usize,
     },
-    /// Sealed by another program than this.
-    #[error("sealed in format {got}, this program knows {known}")]
+    /// The data has an unsupported format version.
+    #[error("the encrypted data has format {got}, but this version supports {known}")]
     Format {
-        /// The one that is known.
+        /// The supported version.
         known: u8,
-        /// The one that came.
+        /// The data's version.
         got: u8,
     },
-    /// Sealed by another cluster or for another purpose, or changed since.
-    #[error("expected bytes that this cluster sealed as {purpose:?}; they are not, or were changed")]
+    /// The data was modified, or was encrypted by another cluster or for another purpose.
+    #[error("cannot decrypt {purpose:?} data: it was modified or encrypted with another key")]
     OtherKey {
-        /// What they were expected to be sealed for.
+        /// The expected purpose.
         purpose: Purpose,
     },
 }

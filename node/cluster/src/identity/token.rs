@@ -1,10 +1,10 @@
-//! The join token: which cluster, how to know it, and the secret that lets a newcomer in.
+//! The join token, which identifies a cluster and its CA, and authenticates a joining node.
 //!
 //! ```text
-//!  tollgate-join-v1.<cluster>.<SHA-256 of the authority's certificate>.<expires>.<secret>.<CRC-32 of all before>
+//!  tollgate-join-v1.<cluster>.<SHA-256 of the CA certificate>.<expires>.<secret>.<CRC-32 of the preceding text>
 //! ```
 //!
-//! The cluster keeps a hash of it. Its last day is under that hash, so nobody can move it.
+//! The cluster stores only a hash. The hash covers the expiry time, so the expiry cannot be changed.
 
 use std::fmt;
 use std::fs;
@@ -17,18 +17,18 @@ use serde::{Deserialize, Serialize};
 
 use super::{ClusterId, decode_hex};
 
-/// The environment variable that may hold a token.
+/// The environment variable that may contain a token.
 pub const VARIABLE: &str = "TOLLGATE_JOIN_TOKEN";
 const PREFIX: &str = "tollgate-join-v1";
 
-/// What a newcomer is given by its operator.
+/// The token that an operator gives to a joining node.
 #[derive(Clone, PartialEq, Eq)]
 pub struct JoinToken {
     /// The cluster to join.
     pub cluster: ClusterId,
-    /// By which its authority's certificate is known.
+    /// The fingerprint of the cluster's CA certificate.
     pub fingerprint: Fingerprint,
-    /// What it is let in for.
+    /// The secret that authenticates the joining node.
     pub pass: Pass,
 }
 
@@ -36,38 +36,38 @@ pub struct JoinToken {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Fingerprint(pub [u8; 32]);
 
-/// What a newcomer shows at the door. It is only shown to who has proven to be of the cluster.
+/// The secret part of a token. A joining node sends it only after it has authenticated the server.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pass {
     secret: [u8; 32],
-    /// Seconds since 1970 after which it lets nobody in; 0 for never.
+    /// The expiry time in Unix seconds, or 0 if the token does not expire.
     expires_s: u64,
 }
 
-/// What the cluster remembers of a token.
+/// The hash that the cluster stores for a token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TokenHash(pub [u8; 32]);
 
-/// Why a pass lets nobody in.
+/// The reason why a join token was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Barred {
-    /// It is not the cluster's token, or no more: it was replaced.
+    /// The token is not the cluster's current token.
     Unknown,
-    /// It was, until then.
+    /// The token has expired.
     Expired {
-        /// Seconds since 1970.
+        /// The expiry time in Unix seconds.
         expires_s: u64,
     },
 }
 
 impl JoinToken {
-    /// A new token, with its last moment if it has one.
+    /// Generates a token with an optional expiry time.
     pub fn new(cluster: ClusterId, fingerprint: Fingerprint, expires: Option<SystemTime>) -> Self {
         let expires_s = expires.map_or(0, seconds);
         Self { cluster, fingerprint, pass: Pass { secret: rand::random(), expires_s } }
     }
 
-    /// The token that an operator gave: in `TOLLGATE_JOIN_TOKEN`, whose value is `variable`, or in a file. The file wins.
+    /// Loads the token from `file` if given, or else from `variable`, the value of `TOLLGATE_JOIN_TOKEN`.
     pub fn given(variable: Option<&str>, file: Option<&Path>) -> Result<Option<Self>, String> {
         if let Some(path) = file {
             let text =
@@ -78,23 +78,23 @@ impl JoinToken {
         token.map_err(|why: String| format!("{VARIABLE}: {why}"))
     }
 
-    /// What the cluster is to remember.
+    /// The hash for the cluster to store.
     pub fn hash(&self) -> TokenHash {
         self.pass.hash(self.cluster)
     }
 }
 
 impl Fingerprint {
-    /// Of a certificate in DER.
+    /// Computes the fingerprint of a DER certificate.
     pub fn of(certificate: &[u8]) -> Self {
         Self(sha256(&[certificate]))
     }
 }
 
 impl TokenHash {
-    /// Whether a newcomer with this pass is let into `cluster`. Takes the same time whichever bits are wrong.
+    /// Checks in constant time that the secret is valid for `cluster`, then that it has not expired.
     pub fn admits(&self, pass: &Pass, cluster: ClusterId, now: SystemTime) -> Result<(), Barred> {
-        // Comparing two tags under a key of the moment is ring's way to compare without telling where it differs.
+        // Verifying an HMAC with a random key is how ring offers constant-time comparison.
         let key = hmac::Key::new(hmac::HMAC_SHA256, &rand::random::<[u8; 32]>());
         let shown = hmac::sign(&key, &pass.hash(cluster).0);
         hmac::verify(&key, &self.0, shown.as_ref()).map_err(|_| Barred::Unknown)?;
@@ -136,27 +136,27 @@ impl fmt::Display for JoinToken {
 impl FromStr for JoinToken {
     type Err = String;
 
-    /// Errors never repeat the token.
+    /// Error messages never include the token.
     fn from_str(text: &str) -> Result<Self, String> {
         let text = text.trim();
         let parts: Vec<&str> = text.split('.').collect();
         let [prefix, cluster, fingerprint, expires, secret, check] = parts[..] else {
-            return Err(format!("expected a join token (`{PREFIX}.…`, 6 parts), {} parts came", parts.len()));
+            return Err(format!("expected a join token (`{PREFIX}.…`, 6 parts), got {} parts", parts.len()));
         };
         if prefix != PREFIX {
-            return Err(format!("expected a join token that begins with `{PREFIX}.`, this one does not"));
+            return Err(format!("the join token does not start with `{PREFIX}.`"));
         }
         let body = &text[..text.len() - check.len() - 1];
         if check != format!("{:08x}", crc32fast::hash(body.as_bytes())) {
-            return Err("this join token was changed or cut: its checksum does not fit".to_owned());
+            return Err("the join token was modified or truncated: its checksum does not match".to_owned());
         }
-        let wrong = |part: &str| format!("join token: {part} can't be read");
+        let wrong = |part: &str| format!("the join token has an invalid {part}");
         Ok(Self {
-            cluster: cluster.parse().map_err(|_| wrong("the cluster's id"))?,
-            fingerprint: Fingerprint(decode_hex(fingerprint).ok_or_else(|| wrong("the fingerprint"))?),
+            cluster: cluster.parse().map_err(|_| wrong("cluster ID"))?,
+            fingerprint: Fingerprint(decode_hex(fingerprint).ok_or_else(|| wrong("fingerprint"))?),
             pass: Pass {
-                secret: decode_hex(secret).ok_or_else(|| wrong("the secret"))?,
-                expires_s: expires.parse().map_err(|_| wrong("the last day"))?,
+                secret: decode_hex(secret).ok_or_else(|| wrong("secret"))?,
+                expires_s: expires.parse().map_err(|_| wrong("expiry time"))?,
             },
         })
     }
@@ -170,15 +170,15 @@ impl fmt::Debug for JoinToken {
 
 impl fmt::Debug for Pass {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Pass(expires_s: {}, ..)", self.expires_s)
+        write!(f, "JoinSecret(expires_s: {}, ..)", self.expires_s)
     }
 }
 
 impl fmt::Display for Barred {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Unknown => f.write_str("this join token is not the cluster's; it may have been replaced"),
-            Self::Expired { expires_s } => write!(f, "this join token expired ({expires_s} s after 1970)"),
+            Self::Unknown => f.write_str("the join token is not valid for this cluster; it may have been rotated"),
+            Self::Expired { expires_s } => write!(f, "the join token expired at Unix time {expires_s}"),
         }
     }
 }

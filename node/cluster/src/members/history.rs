@@ -1,6 +1,7 @@
-//! What the leader saw of the nodes over time: the only place of the controller where time counts.
+//! Tracks the leader's observations of nodes over time. This is the only time-dependent part of the membership
+//! controller.
 //!
-//! It begins anew with each leader, so that a new one waits as long as any before it calls a node ready or lost.
+//! Each new leader starts with an empty history, so it waits the full time before it considers a node ready or lost.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -8,18 +9,18 @@ use std::time::Duration;
 use super::{Course, Follower, Health, Membership, NodeId, Place, Replication, Standing};
 use crate::gossip::view::{Duty, View};
 
-/// How long something must hold before it counts.
+/// The thresholds used to classify nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Patience {
-    /// A node that answered within this time answers.
+    /// A node is responsive if it responded within this time.
     pub answer: Duration,
-    /// A follower with fewer entries to go follows closely.
+    /// A follower is caught up if it lags by fewer entries than this.
     pub lag: u64,
-    /// A node that follows closely for this long is ready.
+    /// A node is ready after it has been caught up for this long.
     pub ready: Duration,
-    /// A node that neither answers nor is seen for this long is lost.
+    /// A node is lost after it has been unresponsive and absent from gossip for this long.
     pub lost: Duration,
-    /// A node that drains for this long does not come back soon: it is more than a restart.
+    /// A node that drains for this long is not just restarting, and should stop voting.
     pub drain: Duration,
 }
 
@@ -35,20 +36,20 @@ impl Default for Patience {
     }
 }
 
-/// What is seen at one moment.
+/// The leader's observations at one point in time.
 #[derive(Clone, Copy, Debug)]
 pub struct Sight<'a> {
-    /// Who is there, by gossip.
+    /// The live nodes according to gossip.
     pub view: &'a View,
-    /// Who belongs to the cluster.
+    /// The current membership.
     pub membership: &'a Membership,
-    /// Who follows.
+    /// The followers' replication progress.
     pub replication: &'a Replication,
-    /// Who was forgotten. Who leaves by itself says so by gossip.
+    /// Nodes that an operator has forgotten. A node that leaves by itself announces that through gossip.
     pub leaving: &'a BTreeSet<NodeId>,
 }
 
-/// Since when what holds.
+/// How long each node has been in its current condition.
 #[derive(Clone, Debug, Default)]
 pub struct History {
     patience: Patience,
@@ -63,12 +64,12 @@ struct Since {
 }
 
 impl History {
-    /// Nothing was seen yet.
+    /// Creates an empty history.
     pub fn new(patience: Patience) -> Self {
         Self { patience, nodes: BTreeMap::new() }
     }
 
-    /// Adds what is seen at `now`, counted from any fixed moment, and tells what is to be held of each member.
+    /// Records an observation and returns each member's status. `now` is measured from any fixed point in time.
     pub fn observe(&mut self, sight: Sight<'_>, now: Duration) -> BTreeMap<NodeId, Standing> {
         let members = &sight.membership.nodes;
         self.nodes.retain(|node, _| members.contains_key(node));

@@ -1,23 +1,25 @@
-//! Who should vote: what the leader knows of the nodes becomes one next step of the membership, or none.
+//! The membership controller, which selects the voters. It turns the leader's observations into at most one membership
+//! change.
 //!
 //! ```text
 //!  gossip ───────┐
-//!  membership ───┼─▶ History::observe ──▶ standings ──▶ plan ──▶ Change ──▶ raft::membership::carry_out
-//!  replication ──┘     (time is here)                 (no time)  (one step, compare-and-set)
+//!  membership ───┼─▶ History::observe ──▶ statuses ──▶ plan ──▶ Change ──▶ raft::membership
+//!  replication ──┘     (uses time)                   (no time)  (one step, compare-and-set)
 //! ```
 //!
-//! Pure: no clock, no socket, no randomness. It runs on the leader alone; one that is deposed proposes in vain, since a change names the
-//! membership that it was made for.
+//! The code is pure: no clock, I/O or randomness. It runs only on the leader. Proposals from a deposed leader fail,
+//! because each change names the membership revision that it is based on.
 //!
-//! 1. Nobody becomes a voter that has not followed the log closely for a while.
-//! 2. Every set of voters of a step, the old ones and the new one, has a majority that answers now. Without one nothing is changed.
-//! 3. One step at a time: none before the last one is committed.
-//! 4. The leader is in each set that it proposes. To go, it hands over first.
-//! 5. Voters are 3 or 5, an odd number as long as there are nodes for it: a second or fourth voter makes a majority larger without letting
-//!    one more fail. With two nodes, one votes. An even number comes only from a voter that goes while nobody can follow it.
-//! 6. A majority survives the loss of any one region, and then of any one zone, where the nodes' places permit it.
-//! 7. A voter that is gone is replaced when somebody can take its place, and stays otherwise: fewer voters would not be safer.
-//! 8. Only who was told to leave, or was forgotten by an operator, is removed; it is a voter no more by then.
+//! 1. A node becomes a voter only after it has been caught up for a while.
+//! 2. A step requires a responsive quorum in the old voter sets and in the new one.
+//! 3. A step starts only after the previous one is committed.
+//! 4. The leader is in every voter set that it proposes. To leave, it first transfers leadership.
+//! 5. There are 3 or 5 voters, and an odd number whenever possible: a second or fourth voter enlarges the quorum but
+//!    tolerates no more failures. Of two nodes, one votes. The number is even only if a voter leaves without a
+//!    replacement.
+//! 6. If node locations allow it, a quorum survives the loss of any one region, and secondly of any one zone.
+//! 7. A lost voter is replaced if possible. Otherwise it stays, because fewer voters would not be safer.
+//! 8. A node is removed only if it was told to leave or an operator forgot it, and only after it has stopped voting.
 
 pub mod history;
 mod placement;
@@ -29,126 +31,126 @@ use std::time::Duration;
 
 pub use crate::gossip::view::NodeId;
 
-/// A membership's place in the log. Another membership has another one.
+/// The log position of a membership entry, which identifies the membership.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Revision {
-    /// Of the leader that wrote it.
+    /// The term of the leader that wrote the entry.
     pub term: u64,
-    /// Its entry.
+    /// The entry's index.
     pub index: u64,
 }
 
-/// Who belongs to the cluster, as the leader has it.
+/// The cluster membership as the leader sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Membership {
-    /// Names it.
+    /// The revision of this membership.
     pub at: Revision,
-    /// Whether a majority has it.
+    /// Whether this membership is committed.
     pub phase: Phase,
-    /// The sets of voters: one, or two while one is exchanged for the other.
+    /// The voter sets: one, or two during joint consensus.
     pub voters: Vec<BTreeSet<NodeId>>,
-    /// All nodes, voters or not, and where they stand.
+    /// All voters and learners, with their locations.
     pub nodes: BTreeMap<NodeId, Place>,
 }
 
-/// Whether the last change of the membership is through.
+/// Whether the last membership change is committed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Phase {
-    /// It may still be undone.
+    /// The change may still be rolled back.
     #[default]
     Proposed,
-    /// It holds.
+    /// The change is final.
     Committed,
 }
 
-/// Where a node stands.
+/// A node's failure domains.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Place {
-    /// What fails together.
+    /// The region.
     pub region: String,
-    /// A part of it that fails alone.
+    /// The zone within the region.
     pub zone: String,
 }
 
-/// How far the others follow the leader.
+/// The replication progress of all followers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Replication {
-    /// The leader itself.
+    /// The leader's ID.
     pub leader: NodeId,
-    /// The last entry of its log.
+    /// The index of the leader's last log entry.
     pub last: u64,
-    /// The others.
+    /// The progress of each other node.
     pub followers: BTreeMap<NodeId, Follower>,
 }
 
-/// How far one node follows.
+/// The replication progress of one follower.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Follower {
-    /// The last entry that it is known to have.
+    /// The index of the last entry that the follower is known to have.
     pub matched: u64,
-    /// How long ago it answered; None while it did not, to this leader.
+    /// The time since its last response, or `None` if it has not responded to this leader.
     pub answered: Option<Duration>,
 }
 
-/// What is held of a node.
+/// The controller's assessment of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Standing {
-    /// Where it stands.
+    /// The node's region and zone.
     pub place: Place,
-    /// How it is.
+    /// The node's health.
     pub health: Health,
-    /// What it, or an operator, wants.
+    /// The role that the node or an operator requests.
     pub course: Course,
 }
 
-/// How a node is, best first.
+/// A node's health, ordered from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Health {
-    /// Answers, and has followed closely for a while.
+    /// Responsive, and caught up for a while.
     Ready,
-    /// Answers, but is behind or has only just come.
+    /// Responsive, but lagging or only recently caught up.
     Behind,
-    /// Does not answer, which may pass.
+    /// Unresponsive, possibly only temporarily.
     Silent,
-    /// Has not answered for so long, and is not seen by others either, that it is not waited for.
+    /// Unresponsive and absent from gossip for so long that it should be replaced.
     Lost,
 }
 
-/// Where a node is going.
+/// Whether a node should vote and remain a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Course {
-    /// It stays.
+    /// The node stays and may vote.
     Stays,
-    /// It has been draining for a while: it is not to vote.
+    /// The node has been draining for a while and should not vote.
     Drains,
-    /// It was started as one that is never to vote.
+    /// The node was started as a permanent learner.
     Serves,
-    /// It was told to leave for good, or forgotten.
+    /// The node was told to leave permanently, or was forgotten.
     Leaves,
 }
 
-/// One step of the membership.
+/// A conditional membership change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
-    /// The membership that it was made for: it fails where that is not the last one.
+    /// The revision that the change is based on. The change fails if this is not the latest revision.
     pub on: Revision,
-    /// What to do.
+    /// The action to take.
     pub step: Step,
 }
 
-/// What to do.
+/// A membership action.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// These vote from now on. Who voted before stays as a learner.
+    /// Makes these nodes the voters. Former voters become learners.
     Vote(BTreeSet<NodeId>),
-    /// This voter is to lead.
+    /// Transfers leadership to this voter.
     Lead(NodeId),
-    /// This learner is a member no more.
+    /// Removes this learner from the cluster.
     Remove(NodeId),
 }
 
 impl Health {
-    /// Whether it counts for a majority that can act now.
+    /// Whether the node currently counts towards a quorum.
     pub fn answers(self) -> bool {
         match self {
             Self::Ready | Self::Behind => true,
@@ -162,10 +164,10 @@ impl fmt::Display for Step {
         match self {
             Self::Vote(voters) => {
                 let ids: Vec<_> = voters.iter().map(ToString::to_string).collect();
-                write!(f, "nodes {} vote", ids.join(", "))
+                write!(f, "set the voters to {}", ids.join(", "))
             }
-            Self::Lead(node) => write!(f, "node {node} leads"),
-            Self::Remove(node) => write!(f, "node {node} is removed"),
+            Self::Lead(node) => write!(f, "transfer leadership to node {node}"),
+            Self::Remove(node) => write!(f, "remove node {node}"),
         }
     }
 }

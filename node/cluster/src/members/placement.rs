@@ -1,18 +1,18 @@
-//! How well a set of nodes is spread over regions and zones.
+//! Measures how well a set of nodes is spread over regions and zones.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{NodeId, Place, Standing};
 
-/// By how many voters too many stand in one place: a majority survives the loss of any one region where `regions` is 0, and that of any
-/// one zone where `zones` is. Less is better, regions first.
+/// The number of excess voters in the fullest region and in the fullest zone. At 0, a quorum survives the loss of any
+/// one region or zone. Lower is better, and regions are compared first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Crowding {
     regions: usize,
     zones: usize,
 }
 
-/// How many of a set share a node's place. Less is better, regions first.
+/// The number of other voters in a node's region and zone. Lower is better, and regions are compared first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Neighbours {
     in_region: usize,

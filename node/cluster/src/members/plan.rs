@@ -1,4 +1,4 @@
-//! From what is held of the nodes to the next step. The aim is a set of voters; a step goes there if it is safe now.
+//! Plans the next membership change. It computes a target voter set, and moves towards it if that is currently safe.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -6,22 +6,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::placement::{Crowding, Neighbours};
 use super::{Change, Course, Health, Membership, NodeId, Phase, Standing, Step};
 
-/// What the leader decides on.
+/// The inputs of the planner.
 #[derive(Clone, Copy, Debug)]
 pub struct Scene<'a> {
-    /// Who decides.
+    /// The leader, which runs the planner.
     pub leader: NodeId,
-    /// What holds.
+    /// The current membership.
     pub membership: &'a Membership,
-    /// What is held of each member.
+    /// The status of each member.
     pub standings: &'a BTreeMap<NodeId, Standing>,
-    /// How many should vote: 3 or 5. An even number is taken for the odd one below it.
+    /// The desired number of voters: 3 or 5. An even number is rounded down to an odd one.
     pub wanted: usize,
-    /// Who should vote before others can, as an operator said.
+    /// Nodes that an operator prefers as voters.
     pub preferred: &'a [NodeId],
 }
 
-/// The next step, if one is due and safe.
+/// Returns the next change, if one is needed and safe.
 pub fn plan(scene: Scene<'_>) -> Option<Change> {
     let membership = scene.membership;
     match membership.phase {
@@ -34,14 +34,14 @@ pub fn plan(scene: Scene<'_>) -> Option<Change> {
     let step = match membership.voters.as_slice() {
         [] => None,
         [voters] => scene.toward(scene.aim(voters), voters).or_else(|| scene.removal()),
-        // A leader fell between the two halves of a change: the next one completes it.
+        // The previous leader failed during joint consensus, so complete its change.
         [.., next] => scene.completion(next),
     };
     step.map(|step| Change { on: membership.at, step })
 }
 
 impl Scene<'_> {
-    /// Whether a majority of these answers now.
+    /// Whether a majority of `voters` is responsive.
     fn can_act(&self, voters: &BTreeSet<NodeId>) -> bool {
         let answering = voters.iter().filter(|node| self.health(**node).answers()).count();
         answering > voters.len() / 2
@@ -60,7 +60,7 @@ impl Scene<'_> {
             if let Some(successor) = self.ready(&successors) {
                 return Some(Step::Lead(successor));
             }
-            // Nobody can follow it yet: it goes on leading until those vote who can.
+            // No successor is ready, so the leader stays a voter until one is.
             aim.insert(self.leader);
         }
         (aim != *voters && self.can_act(&aim)).then_some(Step::Vote(aim))
@@ -70,7 +70,7 @@ impl Scene<'_> {
         nodes.iter().copied().find(|node| self.health(*node) == Health::Ready)
     }
 
-    /// Who should vote, given who votes now and who could.
+    /// Computes the target voter set from the current voters and the eligible learners.
     fn aim(&self, voters: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
         let stays = |node: &&NodeId| self.course(**node) == Course::Stays;
         let mut aim: BTreeSet<NodeId> = voters.iter().filter(stays).copied().collect();
@@ -94,7 +94,7 @@ impl Scene<'_> {
         aim
     }
 
-    /// Exchanges voters for those that an operator prefers.
+    /// Swaps in the nodes that an operator prefers.
     fn prefer(&self, aim: &mut BTreeSet<NodeId>, spare: &mut BTreeSet<NodeId>) {
         for by in self.preferred {
             let others = aim.iter().copied().filter(|node| !self.is_preferred(*node)).collect();
@@ -116,14 +116,15 @@ impl Scene<'_> {
         self.wanted.saturating_sub(1) / 2 * 2 + 1
     }
 
-    /// How many to add: as many as there are, up to the wanted number, to an odd one.
+    /// The number of voters to add to reach the largest possible odd count, up to the desired count.
     fn room(&self, voters: usize, spare: usize) -> usize {
         let most = (voters + spare).min(self.wanted());
         let odd = most.saturating_sub(usize::from(most.is_multiple_of(2)));
         odd.saturating_sub(voters)
     }
 
-    /// One that is preferred, else the spare that is loneliest among the voters; the oldest of these.
+    /// Adds the best spare: a preferred one first, then the one with the fewest neighbours among the voters, then the
+    /// oldest.
     fn add_best(&self, aim: &mut BTreeSet<NodeId>, spare: &mut BTreeSet<NodeId>) {
         let rank =
             |node: &NodeId| (!self.is_preferred(*node), Neighbours::of(*node, aim, self.standings), *node);
@@ -134,8 +135,8 @@ impl Scene<'_> {
         }
     }
 
-    /// The worst is the least healthy, of these one that is not preferred, of these the one with most neighbours, of these the
-    /// youngest. Never the leader.
+    /// Picks the voter to remove: the least healthy first, then one that is not preferred, then the one with the most
+    /// neighbours, then the newest. Never picks the leader.
     fn worst(&self, aim: &BTreeSet<NodeId>) -> Option<NodeId> {
         let others = aim.iter().copied().filter(|node| *node != self.leader);
         others.max_by_key(|node| {
@@ -144,7 +145,7 @@ impl Scene<'_> {
         })
     }
 
-    /// Exchanges voters for spares as long as that lets more of a place fail. Each exchange lessens the crowding, so it ends.
+    /// Swaps voters for spares while that improves the spread. Each swap lowers the concentration, so the loop ends.
     fn spread(&self, aim: &mut BTreeSet<NodeId>, spare: &mut BTreeSet<NodeId>) {
         loop {
             let now = Crowding::of(aim, self.standings);
@@ -168,14 +169,14 @@ impl Scene<'_> {
         }
     }
 
-    /// Who was told to leave, and votes no more.
+    /// Removes a leaving node that is no longer a voter.
     fn removal(&self) -> Option<Step> {
         let votes = |node: &NodeId| self.membership.voters.iter().any(|voters| voters.contains(node));
         let mut leaving = self.membership.nodes.keys().filter(|node| self.course(**node) == Course::Leaves);
         leaving.find(|node| !votes(node)).map(|node| Step::Remove(*node))
     }
 
-    /// Of whom nothing is known, nothing is expected.
+    /// A node without a status counts as unresponsive.
     fn health(&self, node: NodeId) -> Health {
         self.standings.get(&node).map_or(Health::Silent, |standing| standing.health)
     }

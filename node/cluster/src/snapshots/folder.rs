@@ -1,46 +1,46 @@
-//! A folder of files, in as few words as snapshots need. One is on a disk; the simulator's forgets, at a crash, what was not
-//! synced: contents and names apart, as file systems do.
+//! The minimal file system interface that snapshots need. One implementation uses the disk. The simulator's loses
+//! unsynced data in a crash, and tracks file contents and names separately, as real file systems do.
 
 use std::fs;
 use std::io::{self, Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::PathBuf;
 
-/// Files by name.
+/// A flat folder of files.
 pub trait Folder: Send + Sync + 'static {
-    /// All names, in any order.
+    /// Lists the file names in any order.
     fn names(&self) -> io::Result<Vec<String>>;
 
-    /// Makes a file, in place of another of that name.
+    /// Creates a file, replacing any file with that name.
     fn create(&self, name: &str) -> io::Result<Box<dyn File>>;
 
-    /// A file to be read, and how long it is.
+    /// Opens a file for reading, and returns it with its length.
     fn open(&self, name: &str) -> io::Result<(Box<dyn Read + Send>, u64)>;
 
-    /// Gives a file another name, in place of another of that name.
+    /// Renames a file, replacing any file with the new name.
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;
 
-    /// Takes a file away.
+    /// Removes a file.
     fn remove(&self, name: &str) -> io::Result<()>;
 
-    /// Makes names survive a power cut.
+    /// Makes the folder's entries durable.
     fn sync(&self) -> io::Result<()>;
 }
 
-/// A file that is being written.
+/// A file that is open for writing.
 pub trait File: Write + Send {
-    /// Makes its contents survive a power cut.
+    /// Makes the contents durable.
     fn sync(&mut self) -> io::Result<()>;
 }
 
-/// A folder on a disk.
+/// A folder on disk.
 #[derive(Debug)]
 pub struct Disk {
     path: PathBuf,
 }
 
 impl Disk {
-    /// That folder, made where it is missing.
+    /// Opens the folder, creating it if necessary.
     pub fn open(path: PathBuf) -> io::Result<Self> {
         fs::create_dir_all(&path)?;
         let disk = Self { path };
@@ -60,7 +60,7 @@ impl Folder for Disk {
 
     fn create(&self, name: &str) -> io::Result<Box<dyn File>> {
         let mut options = fs::OpenOptions::new();
-        // Key hashes and sealed secrets are in it: for the owner alone.
+        // Snapshots contain key hashes and encrypted secrets, so only the owner may access them.
         options.write(true).create(true).truncate(true).mode(0o600);
         Ok(Box::new(options.open(self.path.join(name))?))
     }

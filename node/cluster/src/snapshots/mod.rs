@@ -1,8 +1,9 @@
-//! Snapshots on the shelf: written under another name, synced, renamed, and the folder synced, so that whatever has a
-//! snapshot's name is whole. The last two are kept, and what was left unfinished is taken away at the start.
+//! Stores Raft snapshots on disk. A snapshot is written under a temporary name, synced and renamed, and then the folder
+//! is synced, so a file with a final name is always complete. The newest two are kept. Unfinished files are removed at
+//! startup.
 //!
 //! ```text
-//! begin ─▶ Part ─finish (sync)─▶ SnapshotFile ─keep (rename, sync, take older ones away)─▶ on the shelf ─open─▶ SnapshotFile
+//! begin ─▶ SnapshotWriter ─finish (sync)─▶ SnapshotFile ─commit (rename, sync, prune)─▶ stored ─snapshot─▶ SnapshotFile
 //! ```
 
 pub mod folder;
@@ -14,37 +15,37 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use self::folder::{File, Folder};
 
-/// A snapshot's bytes may fail to be read later on a worn disk: then there is the one before.
+/// The previous snapshot is kept as a fallback in case the newest becomes unreadable.
 const KEPT: usize = 2;
 const UNFINISHED: &str = ".part";
 const DAMAGED: &str = ".damaged";
 const PREFIX: &str = "snapshot-";
 
-/// The snapshots of one node.
+/// The stored snapshots of one node.
 #[derive(Clone)]
 pub struct Shelf {
     folder: Arc<dyn Folder>,
     begun: Arc<AtomicU64>,
 }
 
-/// Where in the log a snapshot was written.
+/// The log position of a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Place {
-    /// The last entry that is in it.
+    /// The index of the last entry that the snapshot includes.
     pub index: u64,
-    /// Its term.
+    /// The term of that entry.
     pub term: u64,
 }
 
-/// A snapshot that is being written or received. Dropped, it was never there.
+/// A snapshot that is being written or received. Dropping it deletes the file.
 pub struct Part {
-    /// None once it is finished.
+    /// `None` once finished.
     file: Option<Box<dyn File>>,
     shelf: Shelf,
     name: String,
 }
 
-/// A snapshot to be read, once, from its first byte. Where it was never put on the shelf it is gone when this is dropped.
+/// A snapshot that can be read once, from the start. Dropping it deletes the file unless it was committed.
 pub struct SnapshotFile {
     input: BufReader<Box<dyn Read + Send>>,
     bytes: u64,
@@ -54,7 +55,7 @@ pub struct SnapshotFile {
 }
 
 impl Shelf {
-    /// The shelf in that folder.
+    /// Opens the store in `folder`, and removes unfinished files.
     pub fn open(folder: Arc<dyn Folder>) -> io::Result<Self> {
         for name in folder.names()?.iter().filter(|name| name.ends_with(UNFINISHED)) {
             folder.remove(name)?;
@@ -62,7 +63,7 @@ impl Shelf {
         Ok(Self { folder, begun: Arc::default() })
     }
 
-    /// Begins a snapshot.
+    /// Starts writing a snapshot.
     pub fn begin(&self) -> io::Result<Part> {
         let number = self.begun.fetch_add(1, Ordering::Relaxed);
         let name = format!("{number}{UNFINISHED}");
@@ -70,10 +71,10 @@ impl Shelf {
         Ok(Part { file: Some(file), shelf: self.clone(), name })
     }
 
-    /// Puts a finished snapshot on the shelf, for good once this returns.
+    /// Commits a finished snapshot and removes old ones. It is durable when this returns.
     pub fn keep(&self, mut snapshot: SnapshotFile, place: Place) -> io::Result<()> {
         if snapshot.kept {
-            return Ok(()); // It came from there.
+            return Ok(()); // It is already in the store.
         }
         self.folder.rename(&snapshot.name, &place.to_string())?;
         snapshot.kept = true;
@@ -84,7 +85,7 @@ impl Shelf {
         Ok(())
     }
 
-    /// The snapshot as a file of this shelf: itself, or a copy of another shelf's.
+    /// Returns the snapshot as a file of this store, copying it if it belongs to another store.
     pub(crate) fn adopt(&self, mut snapshot: SnapshotFile) -> io::Result<SnapshotFile> {
         if Arc::ptr_eq(&self.folder, &snapshot.shelf.folder) {
             return Ok(snapshot);
@@ -94,21 +95,21 @@ impl Shelf {
         part.finish()
     }
 
-    /// What is on the shelf, the newest first.
+    /// Lists the stored snapshots, newest first.
     pub fn places(&self) -> io::Result<Vec<Place>> {
         let mut places: Vec<_> = self.folder.names()?.iter().filter_map(|name| Place::named(name)).collect();
         places.sort_unstable_by(|one, other| other.cmp(one));
         Ok(places)
     }
 
-    /// Opens a snapshot.
+    /// Opens a stored snapshot.
     pub fn snapshot(&self, place: Place) -> io::Result<SnapshotFile> {
         let name = place.to_string();
         let (input, bytes) = self.folder.open(&name)?;
         Ok(SnapshotFile { input: BufReader::new(input), bytes, name, shelf: self.clone(), kept: true })
     }
 
-    /// Takes a snapshot that can't be read off the shelf, for people to look at.
+    /// Renames an unreadable snapshot, so that it is no longer used but can still be inspected.
     pub fn set_aside(&self, place: Place) -> io::Result<()> {
         let name = place.to_string();
         self.folder.rename(&name, &format!("{name}{DAMAGED}"))?;
@@ -117,14 +118,14 @@ impl Shelf {
 }
 
 impl Part {
-    /// Ends it: it can be read now, and survives a power cut once it was kept.
+    /// Syncs the file and opens it for reading. It survives a power loss only after it is committed.
     pub fn finish(mut self) -> io::Result<SnapshotFile> {
         if let Some(mut file) = self.file.take() {
             file.flush()?;
             file.sync()?;
         }
         let (input, bytes) = self.shelf.folder.open(&self.name)?;
-        // What was a part is a file from here on, and takes itself away.
+        // From here on, the `SnapshotFile` is responsible for deleting the file.
         let name = std::mem::take(&mut self.name);
         let input = BufReader::new(input);
         Ok(SnapshotFile { input, bytes, name, shelf: self.shelf.clone(), kept: false })
@@ -144,13 +145,13 @@ impl Write for Part {
 impl Drop for Part {
     fn drop(&mut self) {
         if !self.name.is_empty() {
-            _ = self.shelf.folder.remove(&self.name); // If not now, then when the shelf is opened again.
+            _ = self.shelf.folder.remove(&self.name); // On failure, the next startup removes it.
         }
     }
 }
 
 impl SnapshotFile {
-    /// How long it is.
+    /// The length in bytes.
     pub const fn length(&self) -> u64 {
         self.bytes
     }
@@ -165,7 +166,7 @@ impl Read for SnapshotFile {
 impl Drop for SnapshotFile {
     fn drop(&mut self) {
         if !self.kept {
-            _ = self.shelf.folder.remove(&self.name); // If not now, then when the shelf is opened again.
+            _ = self.shelf.folder.remove(&self.name); // On failure, the next startup removes it.
         }
     }
 }

@@ -1,10 +1,10 @@
-//! Which rows have left the state, and for which files. A row is always in exactly one of three places:
+//! Tracks the archiving of ledger rows into volumes. Each row is in exactly one of three locations:
 //!
 //! ```text
 //!  the ledger's table ── Seal ─▶ closing ── Offer: nodes fetch the file ── Commit ─▶ a volume
 //! ```
 //!
-//! Each step names the volume's number. One that comes twice, or from a deposed leader, is ignored.
+//! Each step names its volume number. Duplicate steps and steps from a deposed leader are ignored.
 
 use std::fmt;
 use std::sync::Arc;
@@ -13,64 +13,64 @@ use serde::{Deserialize, Serialize};
 use tollgate_ratelimit::Ledger;
 use tollgate_ratelimit::ledger::rows::Rows;
 
-/// Ten a day for 270 years.
+/// Enough for ten volumes per day for 270 years.
 const MOST_VOLUMES: usize = 1_000_000;
 
 /// The SHA-256 of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Digest(pub [u8; 32]);
 
-/// A file of rows that never changes.
+/// An immutable file of ledger rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Volume {
-    /// Its name.
+    /// The digest, which is also the file's name.
     pub digest: Digest,
-    /// Its length.
+    /// The file size.
     pub bytes: u64,
-    /// How many rows it has.
+    /// The number of rows.
     pub rows: u64,
-    /// Its first hour, since 1970.
+    /// The first hour covered, in hours since 1970.
     pub first_hour: u32,
-    /// The first hour after it.
+    /// The end of the covered range, exclusive.
     pub end_hour: u32,
 }
 
 /// A step in closing a volume.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Step {
-    /// The ledger's rows stop changing, and it begins a new table.
+    /// Freezes the ledger's rows and starts a new table.
     Seal,
-    /// The leader has written them to this file.
+    /// The leader has written the rows to this file.
     Offer(Volume),
-    /// A majority of the voters has that file on disk, so the rows leave the state.
+    /// A quorum has the file on disk, so the rows are removed from the state.
     Commit(Digest),
 }
 
-/// Rows on their way into a volume.
+/// Frozen rows that are being written to a volume.
 #[derive(Clone, Debug, Default)]
 pub struct Closing {
-    /// Shared, so that they are read without the state's lock.
+    /// The rows, shared so that they can be read without locking the state.
     pub rows: Arc<Rows>,
-    /// Their file, once there is one.
+    /// Their file, once it is written.
     pub offered: Option<Volume>,
 }
 
-/// See the module's text. Cheap to clone.
+/// The committed volumes and the volume being closed. Cheap to clone.
 #[derive(Clone, Debug, Default)]
 pub struct Archive {
-    /// By their numbers, from 0.
+    /// The committed volumes, indexed by volume number.
     pub volumes: Arc<Vec<Volume>>,
-    /// The next one.
+    /// The next volume, if one is being closed.
     pub closing: Option<Closing>,
 }
 
 impl Archive {
-    /// How often the ledger has begun a new table.
+    /// The number of tables sealed so far.
     pub fn sealed(&self) -> usize {
         self.volumes.len() + usize::from(self.closing.is_some())
     }
 
-    /// The file that waits for a majority.
+    /// The volume that is waiting to be stored by a quorum.
     pub fn offered(&self) -> Option<Volume> {
         self.closing.as_ref()?.offered
     }

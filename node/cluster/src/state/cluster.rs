@@ -1,4 +1,4 @@
-//! What the cluster is: its id and format, set by the entry that founds it, and what only all nodes together may change.
+//! Cluster-wide settings: the ID and data format set at bootstrap, and the settings that are changed through Raft.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,92 +7,92 @@ use super::refused::{Refused, fits};
 use super::sealed::Sealed;
 use super::{Applied, TooNew};
 
-/// The newest format of proposals, state and snapshots that this program knows. A cluster has the one that it was founded
-/// with or raised to, and only programs that know it may take part.
+/// The newest data format (proposals, state and snapshots) that this version supports. A cluster uses the format that
+/// it was created with or upgraded to, and every node must support it.
 pub const FORMAT: u32 = 3;
 
-/// No certificate and no sealed secret of the cluster is longer.
+/// The maximum size of a certificate or an encrypted secret.
 pub const MOST_SECRET_BYTES: usize = 16 << 10;
-/// No more nodes are preferred: no cluster has more voters.
+/// The maximum number of preferred voters, which is also the maximum number of voters.
 pub const MOST_PREFERRED: usize = 5;
-/// The newest keys of gossip that are kept: one to send with, and the one before it.
+/// The number of gossip keys kept: the current key and the previous one.
 pub const MOST_GOSSIP_KEYS: usize = 2;
 
 /// The first proposal of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Founding {
-    /// The cluster's id: random.
+    /// The random cluster ID.
     pub cluster: [u8; 16],
-    /// The format that it begins with.
+    /// The initial data format.
     pub format: u32,
-    /// The node that founds it. Its id is [`FIRST_NODE`](super::nodes::FIRST_NODE).
+    /// The bootstrap node. Its ID is [`FIRST_NODE`](super::nodes::FIRST_NODE).
     pub first: Member,
-    /// How many voters there should be.
+    /// The desired number of voters.
     pub voters: u8,
-    /// What opens the doors.
+    /// The initial credentials.
     pub secrets: Secrets,
 }
 
-/// What opens the cluster's doors. Only hashes and sealed bytes.
+/// The cluster's credentials. Secrets are stored only hashed or encrypted.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Secrets {
-    /// A hash of the join token's secret; nobody joins without one.
+    /// The hash of the join token. If it is `None`, no node can join.
     pub join_token: Option<[u8; 32]>,
-    /// Who signs the nodes' certificates, if the cluster does that itself.
+    /// The CA that signs node certificates, if the cluster has its own.
     pub authority: Option<Authority>,
-    /// Keys of gossip, the newest last: it is the one to send with.
+    /// The gossip keys, oldest first. The last one is used for sending.
     pub gossip_keys: Vec<Sealed>,
 }
 
 /// The cluster's own certificate authority.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Authority {
-    /// Its certificate, in DER.
+    /// The CA certificate, in DER.
     pub certificate: Vec<u8>,
-    /// Its key.
+    /// The encrypted private key.
     pub key: Sealed,
 }
 
-/// A change to what the cluster is.
+/// A conditional change to one cluster setting.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Change {
-    /// The revision that the proposer saw.
+    /// The revision that the change is based on.
     pub expects: u64,
-    /// What becomes different.
+    /// The new value.
     pub setting: Setting,
 }
 
-/// One thing that all nodes agree on.
+/// A cluster setting with its new value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Setting {
-    /// How many voters there should be: 1, 3 or 5.
+    /// The desired number of voters: 1, 3 or 5.
     Voters(u8),
-    /// Another join token, or none.
+    /// Replaces or removes the join token hash.
     JoinToken(Option<[u8; 32]>),
-    /// Other keys of gossip, the newest last.
+    /// Replaces the gossip keys, oldest first.
     GossipKeys(Vec<Sealed>),
-    /// Another certificate authority, or none.
+    /// Replaces or removes the certificate authority.
     Authority(Option<Authority>),
-    /// A newer format, once every node's program knows it.
+    /// Upgrades the data format. Every node must already support it.
     Format(u32),
-    /// Other nodes that should vote before others can, the last named first.
+    /// Replaces the preferred voters, most recently named first.
     Preferred(Vec<u64>),
 }
 
-/// The cluster, once it was founded.
+/// The settings of a bootstrapped cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cluster {
-    /// Its id.
+    /// The cluster ID.
     pub id: [u8; 16],
-    /// Its format.
+    /// The data format in use.
     pub format: u32,
     /// The log index of the last change.
     pub revision: u64,
-    /// How many voters there should be.
+    /// The desired number of voters.
     pub voters: u8,
-    /// What opens its doors.
+    /// The cluster's credentials.
     pub secrets: Secrets,
-    /// Who should vote before others can, as an operator said; the last named first.
+    /// Nodes that an operator prefers as voters, most recently named first.
     pub preferred: Vec<u64>,
 }
 
@@ -155,7 +155,7 @@ impl Secrets {
     }
 }
 
-/// Refuses to go on with what this program does not know. It must stop: other nodes may know it.
+/// Fails if this version does not support `format`. The node must then stop, because other nodes may apply the entry.
 pub(super) fn expect_known(format: u32) -> Result<(), TooNew> {
     if format > FORMAT { Err(TooNew { known: FORMAT, got: format }) } else { Ok(()) }
 }

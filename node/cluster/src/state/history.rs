@@ -1,5 +1,5 @@
-//! What the state keeps of the past, from format 2 on: volumes, operators' changes, and warnings. While it is empty it writes no
-//! section, so snapshots of format 1 stay what older programs read.
+//! Historical state, since format 2: volumes, the audit log and budget warnings. An empty history writes no snapshot
+//! sections, so older versions can still read snapshots of format 1.
 
 use std::collections::VecDeque;
 use std::io::Write;
@@ -14,66 +14,66 @@ use tollgate_ratelimit::wire::snapshot::{Chunk, SnapshotError, Writer};
 use super::archive::{Archive, Step, Volume};
 use super::warnings::{Level, Warning, Warnings, Watched};
 
-/// The first format that has all this.
+/// The first data format that has a history.
 pub const SINCE_FORMAT: u32 = 2;
-/// Operators' changes that are kept. The oldest make room.
+/// The size of the audit log. The oldest entries are evicted.
 const MOST_AUDITED: usize = 10_000;
-/// Of a longer text in one of them, the beginning is kept.
+/// Longer strings in an audit entry are truncated.
 const MOST_TEXT_BYTES: usize = 600;
 
-/// Section numbers, for ever.
+/// Snapshot section numbers, which must never change.
 const VOLUMES: u8 = 106;
 const CLOSING: u8 = 107;
 const AUDIT: u8 = 108;
 const BURNS: u8 = 109;
 const CROSSED: u8 = 110;
 const WAITING: u8 = 111;
-/// The rows that are closing have the sections 120 to 123.
+/// The rows of the closing volume use sections 120 to 123.
 const ROWS_SHIFT: u8 = 100;
 
-/// Something to keep. New variants come last.
+/// An update to the history. Add new variants at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Record {
-    /// A step for the volume of this number.
+    /// A step for the volume with this number.
     Volume(usize, Step),
-    /// What an operator did beside editing resources.
+    /// An operator action other than a resource edit.
     Audit(Audited),
-    /// What buckets have spent by now.
+    /// The amounts that buckets have spent so far.
     Samples(Vec<(Watched, Amount)>),
     /// Thresholds that buckets have reached.
     Levels(Vec<Level>),
-    /// All warnings up to this one were delivered.
+    /// All warnings up to and including this ID were delivered.
     Delivered((u64, u32)),
 }
 
-/// An operator's change.
+/// An audit log entry for an operator's change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Audited {
-    /// When, by the clock of the node that took it.
+    /// The time, according to the node that received the change.
     pub at: Timestamp,
-    /// Who, and from where.
+    /// The operator and the source of the request.
     pub by: String,
-    /// Such as `changed`.
+    /// The action, such as `changed`.
     pub action: String,
-    /// Such as `Budget default/monthly`.
+    /// The affected resource, such as `Budget default/monthly`.
     pub resource: String,
-    /// Fields with their old and new values. Nothing secret.
+    /// The changed fields with their old and new values. Never contains secrets.
     pub detail: String,
 }
 
-/// See the module's text.
+/// The archived volumes, the audit log and the budget warnings.
 #[derive(Clone, Debug, Default)]
 pub struct History {
-    /// Rows that have left the ledger's table.
+    /// Rows that were moved out of the ledger's table.
     pub archive: Archive,
-    /// Operators' changes, the oldest first.
+    /// The audit log, oldest first.
     pub audit: VecDeque<Arc<Audited>>,
-    /// Of budgets.
+    /// Budget warnings.
     pub warnings: Warnings,
 }
 
 impl Audited {
-    /// With texts as long as the state keeps them.
+    /// Truncates the strings to the length that the state stores.
     #[must_use]
     pub fn shortened(mut self) -> Self {
         for text in [&mut self.by, &mut self.action, &mut self.resource, &mut self.detail] {

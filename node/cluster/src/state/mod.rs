@@ -1,15 +1,15 @@
-//! What every node holds: one state machine with a module a part, and the proposals that change it.
+//! The replicated state machine, with one module per part, and the proposals that change it.
 //!
 //! ```text
-//!  Proposal ─▶ State::apply ─▶ cluster     its id, format, and what opens its doors
-//!                         ├──▶ nodes       who belongs to it
-//!                         ├──▶ quota       who may spend what (tollgate-ratelimit's ledger)
-//!                         ├──▶ history     volumes, operators' changes, warnings
-//!                         └──▶ resources   what operators wrote
+//!  Proposal ─▶ State::apply ─▶ cluster     ID, data format and credentials
+//!                         ├──▶ nodes       registered nodes
+//!                         ├──▶ quota       budgets and spending (tollgate-ratelimit's ledger)
+//!                         ├──▶ history     volumes, audit log, warnings
+//!                         └──▶ resources   configuration written by operators
 //! ```
 //!
-//! Pure: no clock, no disk, no randomness. A proposal is checked, then done: none panics, none leaves half a change, and the
-//! same ones make the same bytes on every node ([`snapshot`]).
+//! The code is pure: no clock, disk or randomness. A proposal is validated and then applied atomically, and never
+//! panics. The same proposals produce the same [`snapshot`] bytes on every node.
 
 pub mod archive;
 pub mod cluster;
@@ -36,7 +36,7 @@ use self::resources::Resources;
 pub use self::proposal::{Applied, Proposal};
 pub use self::refused::Refused;
 
-/// What every node holds.
+/// The state that is replicated to every node.
 #[derive(Clone)]
 pub struct State {
     cluster: Option<Cluster>,
@@ -46,41 +46,42 @@ pub struct State {
     history: History,
 }
 
-/// What an entry did.
+/// The result of applying an entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Effect {
-    /// For who proposed it.
+    /// The outcome to return to the proposer.
     pub applied: Applied,
-    /// For sessions, wherever they are. Hints: one that gets lost costs time, never correctness.
+    /// Notifications for sessions on any node. They are hints: losing one causes a delay, never an incorrect result.
     pub nudges: Vec<Nudge>,
-    /// What is different now, beside quotas, which always are.
+    /// The part that changed, not counting quotas, which change all the time.
     pub changed: Option<Part>,
 }
 
-/// A part of the state that others follow.
+/// A part of the state that can be watched for changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Part {
-    /// What the cluster is.
+    /// The cluster settings.
     Cluster,
-    /// Who belongs to it.
+    /// The registered nodes.
     Nodes,
-    /// What operators wrote.
+    /// The configuration resources.
     Resources,
 }
 
-/// The cluster uses a format that this program does not know. It must stop: to refuse what others take would make its state
-/// another one.
+/// The cluster uses a data format that this version does not support. The node must stop, because rejecting an entry
+/// that other nodes apply would make its state diverge.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the cluster uses format {got}, this program knows {known}: run a newer one")]
+#[error("the cluster uses data format {got}, but this version supports up to {known}: upgrade Tollgate")]
 pub struct TooNew {
-    /// The newest that is known.
+    /// The newest supported format.
     pub known: u32,
-    /// The one that came.
+    /// The cluster's format.
     pub got: u32,
 }
 
 impl State {
-    /// Before the first entry. The seed spreads an index in memory and is not part of the state: each node may take its own.
+    /// Creates the empty state. The seed randomizes an in-memory index and is not replicated, so it may differ between
+    /// nodes.
     pub fn new(seed: u64) -> Self {
         Self {
             cluster: None,
@@ -91,7 +92,7 @@ impl State {
         }
     }
 
-    /// Applies the log's entry of that index.
+    /// Applies the log entry at `index`.
     pub fn apply(&mut self, index: u64, proposal: &Proposal) -> Result<Effect, TooNew> {
         match proposal {
             Proposal::Found(founding) => cluster::expect_known(founding.format)?,
@@ -157,7 +158,7 @@ impl State {
         Ok(Effect::of(applied, Some(part)))
     }
 
-    /// Tells the ledger what it goes by and does not keep itself.
+    /// Passes the node regions and the archiving mode to the ledger, which does not persist them.
     fn inform_ledger(&mut self) {
         self.quota
             .place(self.nodes.all().map(|(id, node)| (NodeId(id), node.member.region.clone())).collect());
@@ -166,22 +167,22 @@ impl State {
         }
     }
 
-    /// Whether the cluster's format has [`History`], and rows with all columns.
+    /// Whether the cluster's data format has [`History`] and ledger rows with all columns.
     pub fn keeps_history(&self) -> bool {
         self.cluster.as_ref().is_some_and(|cluster| cluster.format >= history::SINCE_FORMAT)
     }
 
-    /// Whether its format has groups and reserves.
+    /// Whether the cluster's data format has regional groups and reserves.
     pub fn knows_regions(&self) -> bool {
         self.cluster.as_ref().is_some_and(|cluster| cluster.format >= quota::REGIONS_FORMAT)
     }
 
-    /// Volumes, operators' changes, and warnings.
+    /// Volumes, the audit log and warnings.
     pub const fn history(&self) -> &History {
         &self.history
     }
 
-    /// Founding it twice is no fault: the answer to the first time got lost.
+    /// Idempotent, because the proposal is retried if its response is lost.
     fn found(&mut self, index: u64, founding: &Founding) -> Result<Applied, Refused> {
         match &self.cluster {
             Some(known) if known.id == founding.cluster => return Ok(Applied::Founded),
@@ -202,22 +203,22 @@ impl State {
         Ok(Effect { applied, nudges, changed: Some(Part::Nodes) })
     }
 
-    /// The cluster, once it was founded.
+    /// The cluster settings, or `None` before bootstrap.
     pub const fn cluster(&self) -> Option<&Cluster> {
         self.cluster.as_ref()
     }
 
-    /// Who belongs to it.
+    /// The registered nodes.
     pub const fn nodes(&self) -> &Nodes {
         &self.nodes
     }
 
-    /// Who may spend what, and who spent what.
+    /// The ledger of budgets and spending.
     pub const fn quota(&self) -> &Ledger {
         &self.quota
     }
 
-    /// What operators wrote.
+    /// The configuration resources.
     pub const fn resources(&self) -> &Resources {
         &self.resources
     }

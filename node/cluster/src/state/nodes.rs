@@ -1,5 +1,4 @@
-//! Who belongs to the cluster. An id is the log index of the entry that registered the node: so it is handed out once, and
-//! never again, whatever becomes of its node.
+//! The registry of nodes. A node's ID is the index of the log entry that registered it, so an ID is never reused.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,25 +9,25 @@ use tollgate_ratelimit::time::Timestamp;
 use super::Applied;
 use super::refused::{Refused, fits};
 
-/// The node that founds the cluster. No entry that registers a node has this index: the first ones are Raft's own.
+/// The ID of the bootstrap node. No registration has this index, because the first entries are Raft's own.
 pub const FIRST_NODE: u64 = 1;
-/// So many nodes may be registered at once.
+/// The maximum number of registered nodes.
 pub const MOST_NODES: usize = 1_000;
-/// So many forgotten ones are remembered by name; older ones are unknown, and refused all the same.
+/// The number of forgotten nodes that are remembered by name. Older ones are still rejected, as unknown.
 pub const MOST_FORGOTTEN: usize = 10_000;
-/// No name, address, region or zone is longer: a host name's length, and a port's.
+/// The maximum length of a name, address, region or zone: enough for a host name and a port.
 pub const MOST_TEXT_BYTES: usize = 260;
 
-/// A node as the membership knows it. Its id is handed out by the cluster and never used again.
+/// A node's entry in the membership. The cluster assigns its ID separately.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
-    /// A label for people.
+    /// A human-readable label.
     pub name: String,
-    /// Where its peers reach it: `host:port`, mutual TLS.
+    /// The address for peer connections (mutual TLS), as `host:port`.
     pub address: String,
-    /// Where it stands: leases hide the way to the leader, and voters are spread.
+    /// The region, used to hide the latency to the leader with leases and to spread the voters.
     pub region: String,
-    /// A part of the region that fails alone.
+    /// The failure domain within the region.
     pub zone: String,
 }
 
@@ -38,81 +37,81 @@ impl fmt::Display for Member {
     }
 }
 
-/// A node asks to belong to the cluster.
+/// A node's request to join the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Registration {
-    /// Random, chosen by the node: asked twice with the same one, the same id is given.
+    /// A random request ID chosen by the node. Repeating it returns the same node ID.
     pub request: [u8; 16],
-    /// What it says of itself.
+    /// The node's description of itself.
     pub member: Member,
 }
 
-/// A node's process has started.
+/// Announces that a node's process has started.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Arrival {
-    /// Which one.
+    /// The node ID.
     pub node: u64,
-    /// Which run of it: larger than all before. Said twice, nothing is changed by the second time.
+    /// The number of this run, greater than all earlier ones. Repeating an announcement has no effect.
     pub incarnation: u64,
-    /// What it says of itself now.
+    /// The node's current description of itself.
     pub member: Member,
 }
 
-/// A node never comes back.
+/// Permanently removes a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Farewell {
-    /// Which one.
+    /// The node ID.
     pub node: u64,
-    /// The leader's clock. It is raised to the one before where it ran backwards.
+    /// The leader's time. If it went backwards, the previous time is used.
     pub at: Timestamp,
 }
 
-/// All nodes that there are, and that there were.
+/// The registered and the forgotten nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Nodes {
     known: BTreeMap<u64, Node>,
     forgotten: BTreeMap<u64, Forgotten>,
 }
 
-/// A node of the cluster.
+/// A registered node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Node {
-    /// What it asked for its id with.
+    /// The request ID of its registration.
     pub request: [u8; 16],
-    /// What it said of itself last.
+    /// Its latest description of itself.
     pub member: Member,
-    /// Its newest run; 0 before the first.
+    /// Its latest incarnation, or 0 before its first run.
     pub incarnation: u64,
 }
 
-/// A node that never comes back.
+/// A node that was permanently removed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Forgotten {
-    /// What it had asked for its id with.
+    /// The request ID of its registration.
     pub request: [u8; 16],
-    /// What it was called.
+    /// Its name.
     pub name: String,
     /// When it was forgotten.
     pub at: Timestamp,
 }
 
 impl Nodes {
-    /// The node of that id.
+    /// Looks up a registered node.
     pub fn node(&self, id: u64) -> Option<&Node> {
         self.known.get(&id)
     }
 
-    /// All nodes by id.
+    /// All registered nodes, ordered by ID.
     pub fn all(&self) -> impl Iterator<Item = (u64, &Node)> {
         self.known.iter().map(|(id, node)| (*id, node))
     }
 
-    /// Nodes that never come back, by id.
+    /// The forgotten nodes, ordered by ID.
     pub fn forgotten(&self) -> impl Iterator<Item = (u64, &Forgotten)> {
         self.forgotten.iter().map(|(id, node)| (*id, node))
     }
 
-    /// Whether a node is one of those.
+    /// Whether the node was forgotten.
     pub fn is_forgotten(&self, id: u64) -> bool {
         self.forgotten.contains_key(&id)
     }
@@ -148,7 +147,7 @@ impl Nodes {
         Ok(Applied::Arrived)
     }
 
-    /// Whether there was anything left to forget. Forgetting twice is no fault.
+    /// Removes a node permanently. Idempotent.
     pub(super) fn forget(&mut self, farewell: Farewell) -> Result<Applied, Refused> {
         let Farewell { node: id, at } = farewell;
         if self.forgotten.contains_key(&id) {
@@ -162,7 +161,7 @@ impl Nodes {
         Ok(Applied::Forgotten)
     }
 
-    /// Refuses an id that is of no node, or of one that was forgotten.
+    /// Fails if the ID is unknown or its node was forgotten.
     pub fn expect_known(&self, id: u64) -> Result<(), Refused> {
         if self.known.contains_key(&id) {
             return Ok(());

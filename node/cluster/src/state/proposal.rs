@@ -1,5 +1,5 @@
-//! What the log's entries say, and what became of them. Variants are numbered by their place: new ones come last, and are
-//! proposed only in a cluster whose format has them.
+//! The contents of log entries, and their outcomes. Variants are serialized by position, so add new ones at the end,
+//! and propose them only if the cluster's data format has them.
 
 use std::fmt;
 
@@ -14,31 +14,31 @@ use super::nodes::{Arrival, Farewell, Registration};
 use super::refused::Refused;
 use super::resources::Edit;
 
-/// One entry of the log.
+/// The payload of a log entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Proposal {
-    /// For the quota core: all that reached the leader in one tick, at the leader's time.
+    /// All quota commands that reached the leader in one tick.
     Quota {
-        /// The leader's clock. It is raised to the one before where it ran backwards.
+        /// The leader's time. If it went backwards, the previous time is used.
         at: Timestamp,
-        /// Applied in order.
+        /// The commands, applied in order.
         commands: Vec<Command>,
     },
-    /// Makes the cluster one: the very first.
+    /// Bootstraps the cluster. This must be the first proposal.
     Found(Box<Founding>),
-    /// Changes what the cluster is.
+    /// Changes a cluster setting.
     Change(Box<Change>),
-    /// Gives a node its id.
+    /// Assigns an ID to a node.
     Register(Box<Registration>),
-    /// A node's process has started.
+    /// Records that a node's process has started.
     Arrive(Box<Arrival>),
-    /// A node never comes back.
+    /// Permanently removes a node.
     Forget(Farewell),
-    /// Changes resources, all of these or none.
+    /// Changes resources atomically.
     Edit(Vec<Edit>),
-    /// The same, and keeps who did it. Since format 2.
+    /// Like `Edit`, but also adds audit log entries. Since format 2.
     AuditedEdit(Vec<Edit>, Vec<Audited>),
-    /// Adds to the history. Since format 2.
+    /// Updates the history. Since format 2.
     Record(Record),
 }
 
@@ -46,45 +46,45 @@ impl fmt::Display for Proposal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Quota { at, commands } => write!(f, "{} quota commands at {}", commands.len(), at.0),
-            Self::Found(founding) => write!(f, "a cluster founded by {}", founding.first),
+            Self::Found(founding) => write!(f, "cluster bootstrap by {}", founding.first),
             Self::Change(change) => write!(f, "a change to revision {} of the cluster", change.expects),
-            Self::Register(asked) => write!(f, "{} registered", asked.member),
-            Self::Arrive(arrival) => write!(f, "run {} of node {}", arrival.incarnation, arrival.node),
-            Self::Forget(farewell) => write!(f, "node {} forgotten", farewell.node),
-            Self::Record(_) => f.write_str("a record of the history"),
-            Self::Edit(edits) | Self::AuditedEdit(edits, _) => write!(f, "{} resources edited", edits.len()),
+            Self::Register(asked) => write!(f, "registration of {}", asked.member),
+            Self::Arrive(arrival) => write!(f, "incarnation {} of node {}", arrival.incarnation, arrival.node),
+            Self::Forget(farewell) => write!(f, "removal of node {}", farewell.node),
+            Self::Record(_) => f.write_str("a history record"),
+            Self::Edit(edits) | Self::AuditedEdit(edits, _) => write!(f, "{} resource edits", edits.len()),
         }
     }
 }
 
-/// What became of an entry.
+/// The outcome of applying an entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Applied {
-    /// An entry of Raft's own, or a record: there is nothing to tell.
+    /// There is no result: the entry was internal to Raft, or a history record.
     Nothing,
-    /// One outcome a command.
+    /// One outcome per command.
     Quota(Vec<Outcome>),
-    /// Nothing was changed.
+    /// The proposal was rejected and changed nothing.
     Refused(Refused),
-    /// It is a cluster now, or was this one already.
+    /// The cluster was bootstrapped, by this entry or by an earlier copy of it.
     Founded,
-    /// The cluster was changed.
+    /// A cluster setting was changed.
     ClusterChanged {
-        /// Its revision now.
+        /// The new revision.
         revision: u64,
     },
-    /// A node has an id, or had it already.
+    /// The node was registered, by this entry or by an earlier copy of it.
     Registered {
-        /// The id.
+        /// The node ID.
         node: u64,
     },
-    /// A node's run is known.
+    /// The node's start was recorded.
     Arrived,
-    /// A node is forgotten.
+    /// The node was removed.
     Forgotten,
-    /// Resources are as they were wanted.
+    /// The edits were applied.
     ResourcesEdited {
-        /// The revision of all resources now.
+        /// The current revision of the resource store.
         revision: u64,
     },
 }

@@ -1,4 +1,5 @@
-//! The quota core as a part of the store. Who may open a session is for the nodes to say, and the rest for the ledger.
+//! Applies quota commands to the ledger. Only registered nodes may open sessions, and the ledger checks everything
+//! else.
 
 use tollgate_ratelimit::ledger::command::{Command, NodeId};
 use tollgate_ratelimit::ledger::outcome::{Nudge, Outcome, Rejected};
@@ -8,20 +9,20 @@ use tollgate_ratelimit::{Ledger, ledger};
 use super::nodes::Nodes;
 use super::refused::Refused;
 
-/// So many commands may be in one entry. Each has bounds of its own.
+/// The maximum number of commands per entry. Each command has its own size limits.
 pub const MOST_COMMANDS: usize = 10_000;
 
-/// The data format that has groups and reserves.
+/// The first data format with regional groups and reserves.
 pub const REGIONS_FORMAT: u32 = 3;
 
-/// Commands as they come out of the log.
+/// The quota commands of one log entry.
 #[derive(Clone, Copy)]
 pub(super) struct Commands<'a> {
     pub(super) at: Timestamp,
     pub(super) commands: &'a [Command],
 }
 
-/// Applies commands in order. Nudges are for whoever holds sessions on this node.
+/// Applies commands in order. Returns their outcomes, and notifications for the sessions that this node serves.
 pub(super) fn apply(
     ledger: &mut Ledger,
     nodes: &Nodes,
@@ -42,15 +43,16 @@ pub(super) fn apply(
     Ok((outcomes.collect(), nudges))
 }
 
-/// Closes what a node that never comes back had open.
+/// Closes the sessions of a removed node.
 pub(super) fn forget(ledger: &mut Ledger, node: u64, at: Timestamp) -> Vec<Nudge> {
-    // A node that never opened a session is unknown to the ledger: there is nothing to close.
+    // The outcome is ignored: if the node never opened a session, the ledger does not know it and has nothing to close.
     let ledger::outcome::Applied { outcome: _, nudges } =
         ledger.apply(&Command::ForgetNode { node: NodeId(node) }, at);
     nudges
 }
 
-/// What the world's ledger must not see: sessions of nodes that are none, and forgetting a node's sessions but not the node.
+/// Rejects commands that the global ledger must not see: sessions for unregistered nodes, and a `ForgetNode` that
+/// bypasses the node registry.
 fn not_for_the_ledger(command: &Command, nodes: &Nodes) -> Option<Rejected> {
     match command {
         Command::OpenSession { node, .. } if nodes.node(node.0).is_none() => Some(Rejected::UnknownNode),

@@ -1,81 +1,81 @@
-//! Why a proposal changed nothing. An answer like any other: the same on every node.
+//! The reasons why a proposal is rejected. A rejection is a normal outcome, and is the same on every node.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// A proposal that can't be taken: what was expected, and what came. Nothing of it was applied.
+/// A rejected proposal. No part of it was applied.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Refused {
-    /// The first entry founds the cluster; nothing else is taken before.
-    #[error("expected the entry that founds the cluster to come first")]
+    /// The cluster has not been bootstrapped yet.
+    #[error("the cluster has not been bootstrapped yet")]
     NotFounded,
-    /// It is a cluster already, and another one.
-    #[error("this is the cluster {} already", hex::encode(.cluster))]
+    /// The cluster was already bootstrapped with another ID.
+    #[error("already bootstrapped as cluster {}", hex::encode(.cluster))]
     AlreadyFounded {
-        /// Which one.
+        /// The existing cluster's ID.
         cluster: [u8; 16],
     },
-    /// Something was changed since the proposer looked.
-    #[error("{what} was changed meanwhile: expected revision {expected}, it is {got}")]
+    /// The object changed after the proposer read it.
+    #[error("{what} was modified concurrently: expected revision {expected}, found {got}")]
     Conflict {
-        /// What.
+        /// The object.
         what: String,
-        /// The revision that the proposer saw; 0 for none.
+        /// The revision that the proposer read, or 0 if the object did not exist.
         expected: u64,
-        /// The one that there is; 0 for none.
+        /// The current revision, or 0 if the object does not exist.
         got: u64,
     },
-    /// No node was ever given this id, or it was forgotten long ago.
-    #[error("no node has the id {node}")]
+    /// The ID was never assigned, or its node was forgotten long ago.
+    #[error("no node has the ID {node}")]
     UnknownNode {
-        /// The id.
+        /// The node ID.
         node: u64,
     },
-    /// The node was forgotten: it must come back as a new one.
-    #[error("node {node} ({name}) was forgotten: it has to join again, as a new node")]
+    /// The node was forgotten and must rejoin as a new node.
+    #[error("node {node} ({name}) was forgotten: it must rejoin as a new node")]
     ForgottenNode {
-        /// Its id.
+        /// The node ID.
         node: u64,
-        /// What it was called.
+        /// The node's name.
         name: String,
     },
-    /// A later run of the node is known, or this one with another address: two processes have the same identity.
-    #[error("run {got} of node {node} came, run {newest} is known: do two processes use its data?")]
+    /// A later incarnation is known, or the same one with another address. Two processes share one identity.
+    #[error("node {node} started as run {got}, but run {newest} is already known: do two processes use its data?")]
     OldIncarnation {
-        /// The node.
+        /// The node ID.
         node: u64,
-        /// The newest run that is known.
+        /// The latest known incarnation.
         newest: u64,
-        /// The one that came.
+        /// The announced incarnation.
         got: u64,
     },
-    /// Something is longer than it may be.
-    #[error("{what}: {bytes} bytes, at most {most} are taken")]
+    /// A value exceeds its size limit.
+    #[error("{what}: {bytes} bytes exceeds the limit of {most}")]
     TooLong {
-        /// What.
+        /// The value's name.
         what: String,
-        /// How long it is.
+        /// Its size.
         bytes: u64,
-        /// How long it may be.
+        /// The size limit.
         most: u64,
     },
-    /// There are as many as there may be.
-    #[error("there may be {most} {what}, and there are")]
+    /// A count exceeds its limit.
+    #[error("too many {what}: the limit is {most}")]
     Full {
-        /// Of what.
+        /// What is counted.
         what: String,
-        /// How many.
+        /// The limit.
         most: u64,
     },
-    /// A value that can't be taken.
-    #[error("{field}: expected {expected}, {got} came")]
+    /// A value is invalid.
+    #[error("{field}: expected {expected}, got {got}")]
     Invalid {
-        /// Where.
+        /// The field's name.
         field: String,
-        /// What was expected.
+        /// A description of the valid values.
         expected: String,
-        /// What came.
+        /// The actual value.
         got: String,
     },
 }
@@ -90,7 +90,7 @@ impl Refused {
     }
 }
 
-/// Refuses what is longer than `most`.
+/// Fails if `bytes` exceeds `max`.
 pub(super) fn fits(what: &str, bytes: usize, most: usize) -> Result<(), Refused> {
     if bytes <= most {
         return Ok(());

@@ -1,5 +1,6 @@
-//! What operators wrote, as they wrote it. One proposal changes any number of resources, all or none, and may say which
-//! revisions it goes out from: so a resync is one diff, and two writers can't undo each other unseen.
+//! The configuration resources, stored as operators wrote them. A proposal changes any number of resources atomically,
+//! and may name the revisions that it expects. A resync is therefore one diff, and two writers cannot silently
+//! overwrite each other.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -11,89 +12,89 @@ use super::Applied;
 use super::refused::{Refused, fits};
 use super::sealed::Sealed;
 
-/// So many resources are kept.
+/// The maximum number of resources.
 pub const MOST_RESOURCES: usize = 50_000;
-/// No manifest is longer. With its name it fits into one chunk of a snapshot.
+/// The maximum size of a manifest. Together with its key, it fits in one snapshot chunk.
 pub const MOST_MANIFEST_BYTES: usize = (1 << 20) - 4_096;
-/// All manifests together are not longer.
+/// The maximum total size of all manifests.
 pub const MOST_BYTES: u64 = 256 << 20;
-/// No part of a name is longer, as in Kubernetes.
+/// The maximum length of each part of a key, as in Kubernetes.
 pub const MOST_NAME_BYTES: usize = 253;
 
-/// Names a resource.
+/// Identifies a resource.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ResourceKey {
-    /// As `gateway.networking.k8s.io`; empty for the core group.
+    /// The API group, such as `gateway.networking.k8s.io`. Empty for the core group.
     pub group: String,
-    /// As `HTTPRoute`.
+    /// The kind, such as `HTTPRoute`.
     pub kind: String,
-    /// Empty for what has none.
+    /// The namespace. Empty for cluster-scoped resources.
     pub namespace: String,
-    /// Its name.
+    /// The name.
     pub name: String,
 }
 
-/// A resource as it was written.
+/// The text of a resource.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Manifest {
-    /// The text.
+    /// Unencrypted text.
     Plain(Vec<u8>),
-    /// The text of what is secret.
+    /// Encrypted text, for a resource that contains secrets.
     Sealed(Sealed),
 }
 
-/// A resource in the store.
+/// A stored resource.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Resource {
     /// The log index of the entry that wrote it.
     pub revision: u64,
-    /// As it was written.
+    /// The resource's text.
     pub manifest: Manifest,
 }
 
-/// What becomes of one resource.
+/// A change to one resource.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Edit {
-    /// Which one.
+    /// The resource to change.
     pub key: ResourceKey,
-    /// What must be true of it now.
+    /// The precondition.
     pub expects: Expected,
-    /// As it will be; none takes it away.
+    /// The new manifest, or `None` to delete the resource.
     pub manifest: Option<Manifest>,
 }
 
-/// What a writer expects to find.
+/// The precondition of an edit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Expected {
-    /// Anything.
+    /// No precondition.
     Any,
-    /// Nothing.
+    /// The resource must not exist.
     Absent,
-    /// What it has seen.
+    /// The resource must have this revision.
     Revision(u64),
 }
 
 /// All resources.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Resources {
-    /// Shared, so that a reader takes all of them with it at the cost of their names.
+    /// The values are shared, so a reader can copy the map by cloning only the keys.
     all: BTreeMap<ResourceKey, Arc<Resource>>,
     bytes: u64,
     revision: u64,
 }
 
 impl Resources {
-    /// The log index of the last entry that changed one.
+    /// The log index of the last entry that changed a resource.
     pub const fn revision(&self) -> u64 {
         self.revision
     }
 
-    /// The resource of that name.
+    /// Looks up a resource.
     pub fn resource(&self, key: &ResourceKey) -> Option<&Arc<Resource>> {
         self.all.get(key)
     }
 
-    /// All of them by name.
+    /// All resources, ordered by key.
     pub fn all(&self) -> impl Iterator<Item = (&ResourceKey, &Arc<Resource>)> {
         self.all.iter()
     }
@@ -103,7 +104,7 @@ impl Resources {
         for edit in edits {
             let there = self.all.get(&edit.key);
             if there.map(|resource| &resource.manifest) == edit.manifest.as_ref() {
-                continue; // As it is already: it keeps its revision.
+                continue; // An unchanged resource keeps its revision.
             }
             self.revision = index;
             let before = match &edit.manifest {
@@ -119,7 +120,7 @@ impl Resources {
         Ok(Applied::ResourcesEdited { revision: self.revision })
     }
 
-    /// Whether all edits can be done.
+    /// Validates all edits before any is applied.
     fn check(&self, edits: &[Edit]) -> Result<(), Refused> {
         let mut seen = BTreeSet::new();
         let (mut count, mut bytes) = (self.all.len(), self.bytes);

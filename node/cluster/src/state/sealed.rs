@@ -1,15 +1,15 @@
-//! What lies encrypted in the store: its key is derived from the cluster's secret, outside of here.
+//! Encrypted values in the replicated state. The key is derived from the cluster secret, outside the state machine.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// Encrypted bytes. Whoever proposes seals, whoever serves opens; the store only keeps.
+/// Encrypted bytes. The proposer encrypts them and the reader decrypts them. The state machine only stores them.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Sealed(pub Vec<u8>);
 
 impl fmt::Debug for Sealed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Sealed({} bytes)", self.0.len())
+        write!(f, "Ciphertext({} bytes)", self.0.len())
     }
 }

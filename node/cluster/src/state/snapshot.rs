@@ -1,8 +1,9 @@
-//! The whole state as sections of one snapshot, and back. Two nodes that applied the same entries write the same bytes, and
-//! what is read back counts only once all of it was read and checked.
+//! Serializes the state as the sections of one snapshot, and restores it. Nodes that applied the same entries write the
+//! same bytes. A restored state is returned only after all of it was read and verified.
 //!
 //! ```text
-//! tollsnap header (cluster id) · head: format, where in the log · cluster · nodes · resources · history · the ledger's sections · end
+//! tollsnap header (cluster ID) · metadata (format, log position) · cluster · nodes · resources · history · ledger ·
+//! end
 //! ```
 
 use std::io::{Read, Write};
@@ -16,7 +17,7 @@ use super::nodes::{Forgotten, Node};
 use super::resources::{Resource, ResourceKey};
 use super::{State, TooNew};
 
-/// Sections, in the order in which they are written. Numbers are for ever; those below are the ledger's.
+/// Section numbers in write order, which must never change. Lower numbers belong to the ledger.
 const HEAD: u8 = SECTIONS;
 const CLUSTER: u8 = 101;
 const NODES: u8 = 102;
@@ -24,43 +25,44 @@ const FORGOTTEN: u8 = 103;
 const RESOURCES: u8 = 104;
 const REVISION: u8 = 105;
 
-/// What comes first, so that a newer format is told before anything is made of the rest.
+/// The first section, so that a newer format is detected before the rest is parsed.
 #[derive(Serialize, Deserialize)]
 struct Head {
     format: u32,
     position: Vec<u8>,
 }
 
-/// A state as it was read.
+/// A state restored from a snapshot.
 pub struct Restored {
     /// The state.
     pub state: State,
-    /// Where in the log it was written, as the writer said it.
+    /// The log position that was passed to `State::write`.
     pub position: Vec<u8>,
 }
 
-/// A snapshot that can't be taken.
+/// An error from restoring a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RestoreError {
-    /// The bytes are not those of a snapshot, or were changed.
+    /// The data cannot be read, is not a snapshot, or is corrupt.
     #[error("{0}")]
     Unreadable(SnapshotError),
-    /// It is one of a newer format.
+    /// The snapshot has a newer data format.
     #[error("{0}")]
     TooNew(TooNew),
-    /// It has no head, or more than one.
-    #[error("expected a snapshot to begin with one head")]
+    /// The metadata section is missing or has more than one item.
+    #[error("the snapshot does not start with exactly one metadata item")]
     NoHead,
-    /// Its header says another cluster than its contents.
-    #[error("the header says another cluster than the contents")]
+    /// The header and the contents name different clusters.
+    #[error("the snapshot's header and contents name different clusters")]
     OtherCluster,
-    /// It is whole, and tells of a ledger that can't be.
-    #[error("a ledger that can't be: {}", .0.0)]
+    /// The snapshot is intact, but its ledger violates an invariant.
+    #[error("the snapshot's ledger is inconsistent: {}", .0.0)]
     Inconsistent(Violation),
 }
 
 impl RestoreError {
-    /// Whether another program, or a working disk, could read it: a reason to stop rather than to take an older one.
+    /// Whether a newer version or a working disk might read the snapshot. If so, the node should stop instead of using
+    /// an older one.
     pub const fn may_be_whole(&self) -> bool {
         match self {
             Self::TooNew(_) => true,
@@ -71,7 +73,7 @@ impl RestoreError {
 }
 
 impl State {
-    /// Writes all of it. The position is where in the log this state is, in the caller's own words.
+    /// Writes the whole state. `position` is the caller's encoding of the log position.
     pub fn write<W: Write>(&self, position: Vec<u8>, output: W) -> Result<W, SnapshotError> {
         let Self { cluster, nodes, quota, resources, history } = self;
         let mut out = Writer::begin(self.cluster_id(), output)?;
@@ -87,7 +89,7 @@ impl State {
         out.finish()
     }
 
-    /// Reads a state back, all of it or nothing. The seed is as for [`State::new`].
+    /// Restores a state completely, or fails. For `seed`, see [`State::new`].
     pub fn read<R: Read>(input: R, seed: u64) -> Result<Restored, RestoreError> {
         let mut reader = Reader::begin(input)?;
         let mut state = Self::new(seed);
@@ -131,7 +133,7 @@ impl State {
         Ok(())
     }
 
-    /// The cluster's id; zeros before it was founded.
+    /// The cluster ID, or zeros before bootstrap.
     pub fn cluster_id(&self) -> [u8; 16] {
         self.cluster.as_ref().map_or([0; 16], |cluster| cluster.id)
     }

@@ -306,5 +306,8 @@ fn a_snapshot_of_a_newer_format_is_refused_by_its_name() {
     let why = State::read(written(&state).as_slice(), 1).map(|_| ()).expect_err("newer");
     assert_eq!(why, RestoreError::TooNew(TooNew { known: FORMAT, got: FORMAT + 1 }));
     assert!(why.may_be_whole(), "an older snapshot is no way around");
-    assert_eq!(why.to_string(), "the cluster uses format 4, this program knows 3: run a newer one");
+    assert_eq!(
+        why.to_string(),
+        "the cluster uses data format 4, but this version supports up to 3: upgrade Tollgate"
+    );
 }

@@ -1,5 +1,5 @@
-//! What the cluster remembers to warn of budgets: how buckets were spent, which thresholds they have crossed, and which
-//! warnings wait for delivery. Replicated, so that a crossing is one warning whoever leads.
+//! The state behind budget warnings: spending history, crossed thresholds and undelivered warnings. It is replicated so
+//! that each crossing produces one warning, even if the leader changes.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -9,55 +9,55 @@ use tollgate_ratelimit::burn::Burn;
 use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::unit::Amount;
 
-/// The shares of a bucket that are warned of, in percent.
+/// The percentages of a bucket that trigger a warning.
 pub const THRESHOLDS: [u8; 3] = [50, 80, 100];
-/// Buckets whose spending is sampled. The one that was sampled longest ago makes room.
+/// The maximum number of buckets with a spending history. The least recently sampled one is evicted.
 const MOST_BURNS: usize = 500;
-/// Buckets that are past a threshold in their windows.
+/// The maximum number of buckets that are above a threshold in their current window.
 const MOST_CROSSED: usize = 200_000;
-/// Warnings that wait. Further crossings are taken when there is room again.
+/// The maximum number of undelivered warnings. Further crossings are recorded once there is capacity again.
 const MOST_WAITING: usize = 10_000;
 
 /// A bucket in one window, ordered by the window's end.
 pub type Watched = (Timestamp, BucketName);
 
-/// How full a bucket was seen to be.
+/// The observed usage of a bucket.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Level {
-    /// Which one.
+    /// The bucket and its window.
     pub bucket: Watched,
-    /// The highest threshold that it has reached, or 0.
+    /// The highest threshold reached, or 0.
     pub percent: u8,
-    /// What was spent.
+    /// The amount spent.
     pub spent: Amount,
-    /// What may be spent.
+    /// The limit.
     pub allowed: Amount,
 }
 
-/// A crossing that nobody has been told of yet.
+/// A threshold crossing that has not been delivered yet.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Warning {
-    /// The log entry that made it, and its place there.
+    /// The index of the log entry that created the warning, and its sequence number within that entry.
     pub id: (u64, u32),
-    /// When.
+    /// The time of the crossing.
     pub at: Timestamp,
-    /// What was crossed.
+    /// The bucket and the threshold that it crossed.
     pub level: Level,
 }
 
-/// See the module's text.
+/// The replicated state of budget warnings.
 #[derive(Clone, Debug, Default)]
 pub struct Warnings {
-    /// How the scarcest buckets were spent.
+    /// The spending history of the buckets that are closest to their limits.
     pub burns: BTreeMap<Watched, Burn>,
-    /// The oldest first.
+    /// Undelivered warnings, oldest first.
     pub waiting: VecDeque<Warning>,
-    /// The highest threshold that was warned of, and what was allowed then.
+    /// For each bucket, the highest threshold that triggered a warning, and the limit at that time.
     pub(super) crossed: BTreeMap<Watched, (u8, Amount)>,
 }
 
 impl Warnings {
-    /// Whether proposing it would change anything. A bucket that was given more can cross a threshold again.
+    /// Whether proposing `level` would change the state. A bucket whose limit was raised can cross a threshold again.
     pub fn is_news(&self, level: &Level) -> bool {
         self.waiting.len() < MOST_WAITING
             && match self.crossed.get(&level.bucket) {

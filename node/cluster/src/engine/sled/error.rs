@@ -1,4 +1,4 @@
-//! Whose log this is, and why one could not be opened.
+//! The owner of a log, and errors from opening one.
 
 use std::fmt;
 use std::io;
@@ -6,12 +6,12 @@ use std::path::PathBuf;
 
 pub use super::marker::Reached;
 
-/// Whose log this is.
+/// The node that a log belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Owner {
-    /// The cluster's id.
+    /// The cluster ID.
     pub cluster: u128,
-    /// The node's Raft id, which is never used again.
+    /// The node's Raft ID, which is never reused.
     pub node: u64,
 }
 
@@ -21,69 +21,69 @@ impl fmt::Display for Owner {
     }
 }
 
-/// Why a log could not be opened.
+/// An error from opening a log.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    /// The log has lost what it held. This node must not vote under its id again: it joins anew, as a new node.
+    /// The log has lost data. The node must never vote under its ID again, and must rejoin as a new node.
     #[error(
-        "{path}: the log was lost: {}, and now {}. This node must come back under a new id: \
-         remove its data folder, start it with --join, and forget the old one (tollgate node forget)",
-        .held.map_or("its marker is gone".to_owned(), |held| format!("it held {}", what(held))),
-        .found.map_or("there is none".to_owned(), what)
+        "{path}: the Raft log lost data: {}, found {}. This node must rejoin under a new ID: \
+         remove its data folder, start it with --join, and remove the old node (tollgate node forget)",
+        .held.map_or("the marker file is missing".to_owned(), |held| format!("expected {}", what(held))),
+        .found.map_or("no usable log".to_owned(), what)
     )]
     Lost {
         /// The log's folder.
         path: PathBuf,
-        /// What it held at least; None where the marker that would tell is gone too.
+        /// The minimum that the log must contain. `None` if the marker is missing.
         held: Option<Reached>,
-        /// What was found; None where there is no log at all.
+        /// What the log contains. `None` if the log or its marker is missing.
         found: Option<Reached>,
     },
-    /// What lies there is not what was written.
-    #[error("{path}: the log is damaged: {what}")]
+    /// The stored data is corrupt.
+    #[error("{path}: the Raft log is corrupt: {what}")]
     Corrupt {
         /// The file or folder.
         path: PathBuf,
-        /// Where in it, what was expected, and what came.
+        /// The location, and the expected and actual values.
         what: String,
     },
-    /// A newer Tollgate has written it.
-    #[error("{path}: format {found} was written by a newer Tollgate; this one knows up to {known}")]
+    /// The log was written by a newer version of Tollgate.
+    #[error("{path}: format {found} was written by a newer Tollgate; this version supports up to {known}")]
     Newer {
-        /// The marker.
+        /// The marker file.
         path: PathBuf,
-        /// Its format.
+        /// The marker's format version.
         found: u128,
-        /// The newest format that is understood here.
+        /// The newest supported format version.
         known: u64,
     },
-    /// It belongs to another node or another cluster.
-    #[error("{path}: a log of {expected} was expected, it is of {found}")]
+    /// The log belongs to another node or cluster.
+    #[error("{path}: the Raft log belongs to {found}, expected {expected}")]
     Foreign {
-        /// The marker.
+        /// The marker file.
         path: PathBuf,
-        /// Whose it is.
+        /// The owner recorded in the marker.
         found: Owner,
-        /// Who asked.
+        /// The node that tried to open the log.
         expected: Owner,
     },
-    /// There is a log where a new one was to be made.
-    #[error("{path}: an empty place for a new log was expected, there is a log")]
+    /// A new log cannot be created because one already exists.
+    #[error("{path}: cannot create a Raft log because one already exists")]
     Exists {
         /// The log's folder.
         path: PathBuf,
     },
-    /// The disk said no.
+    /// An I/O operation failed.
     #[error("{path}: {source}")]
     Io {
         /// The file or folder.
         path: PathBuf,
-        /// What it said.
+        /// The underlying error.
         source: io::Error,
     },
 }
 
 fn what(reached: Reached) -> String {
-    let entries = reached.index.map_or("no entry".to_owned(), |index| format!("entries up to {index}"));
+    let entries = reached.index.map_or("no entries".to_owned(), |index| format!("entries up to {index}"));
     format!("{entries} and {} saved votes", reached.votes)
 }

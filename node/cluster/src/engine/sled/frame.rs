@@ -1,23 +1,23 @@
-//! How an entry lies in sled: cut into parts, with a checksum that chains it to the entry before.
+//! The storage format in sled: each entry is split into parts, with a checksum that chains it to the previous entry.
 //!
 //! ```text
-//!  e <index> <part 0>  →  chain before · chain · length · first bytes of the body
+//!  e <index> <part 0>  →  previous chain · chain · length · first bytes of the body
 //!  e <index> <part 1>  →  more bytes
-//!  s <slot>            →  checksum · how often it was kept · value
-//!  a                   →  checksum · index · chain     what the first entry stands on, since all up to there was purged
+//!  s <slot>            →  checksum · vote count · value
+//!  a                   →  checksum · index · chain     the anchor: the last purged entry
 //! ```
 //!
-//! `chain` covers the index, the body and the chain before, so that an entry which is missing, moved or of another history
-//! does not fit its neighbours. Bodies are cut since sled moves a page (some 20 values) of more than 128 KiB to a file of
-//! its own, in a folder that nobody syncs.
+//! `chain` is a checksum of the index, the body and the previous chain, so an entry that is missing, moved or from
+//! another history is detected. Bodies are split because sled moves any page (about 20 values) over 128 KiB to a
+//! separate file, in a folder that is never synced.
 
 use super::super::{Record, Slot};
 
-/// Bytes of a value. Twenty of them stay far below what sled keeps in its log.
+/// Maximum size of a value. Twenty values stay well below sled's page size limit.
 const PART_BYTES: usize = 4096;
-/// What stands before a body: chain before, chain, length.
+/// Size of the header before a body: previous chain, chain and length.
 const HEAD_BYTES: usize = 12;
-/// As many parts as a key can count.
+/// Limited by the 16-bit part number in the key.
 const MAX_BODY_BYTES: usize = PART_BYTES * 65_535;
 
 const ENTRY: u8 = b'e';
@@ -25,19 +25,19 @@ const SLOT: u8 = b's';
 /// The key of the anchor.
 pub(super) const ANCHOR: [u8; 1] = [b'a'];
 
-/// A value that is not what was written; in words, for whoever adds where it lies.
+/// Describes a corrupt value. The caller adds the path.
 pub(super) type Damage = String;
 
-/// What the next entry stands on.
+/// The last purged entry, which the first remaining entry is chained to.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Anchor {
-    /// Up to where the log was purged.
+    /// The last purged index.
     pub(super) index: u64,
-    /// The chain of the entry there; 0 where that entry was never here.
+    /// The chain of that entry, or 0 if it was never stored on this node.
     pub(super) chain: u32,
 }
 
-/// A key in this store.
+/// A parsed sled key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Key {
     Entry { index: u64, part: u16 },
@@ -57,11 +57,11 @@ impl Key {
             _ if bytes == ANCHOR => Some(Self::Anchor),
             _ => None,
         };
-        parsed.ok_or_else(|| format!("a key of the log was expected, {bytes:02x?} came"))
+        parsed.ok_or_else(|| format!("unrecognized log key {bytes:02x?}"))
     }
 }
 
-/// Where a part of an entry lies: in order of index, then part.
+/// The key of one part of an entry. Keys sort by index, then by part.
 pub(super) fn entry_key(index: u64, part: u16) -> [u8; 11] {
     let mut key = [ENTRY; 11];
     key[1..9].copy_from_slice(&index.to_be_bytes());
@@ -69,7 +69,6 @@ pub(super) fn entry_key(index: u64, part: u16) -> [u8; 11] {
     key
 }
 
-/// Where a slot lies.
 pub(super) fn slot_key(slot: Slot) -> [u8; 2] {
     [SLOT, slot_tag(slot)]
 }
@@ -82,13 +81,13 @@ fn slot_tag(slot: Slot) -> u8 {
     }
 }
 
-/// An entry's values, in order of their parts, and its chain. A body that needs more parts than can be counted is refused.
+/// Encodes an entry. Returns its parts in order, and its chain. Fails if the body exceeds `MAX_BODY_BYTES`.
 pub(super) fn entry_values(record: &Record, before: u32) -> Result<(Vec<Vec<u8>>, u32), Damage> {
     let length = u32::try_from(record.body.len()).ok().filter(|_| record.body.len() <= MAX_BODY_BYTES);
     let Some(length) = length else {
         let came = record.body.len();
         return Err(format!(
-            "entry {}: at most {MAX_BODY_BYTES} bytes were expected, {came} came",
+            "entry {}: expected at most {MAX_BODY_BYTES} bytes, got {came}",
             record.index
         ));
     };
@@ -112,7 +111,7 @@ fn chain(record: &Record, before: u32) -> u32 {
     sum.finalize()
 }
 
-/// An entry while its parts come in.
+/// Reassembles an entry from its parts.
 pub(super) struct Parts {
     index: u64,
     before: u32,
@@ -122,16 +121,16 @@ pub(super) struct Parts {
     body: Vec<u8>,
 }
 
-/// An entry that is whole.
+/// A complete entry with a verified checksum.
 pub(super) struct Whole {
     pub(super) record: Record,
-    /// The chain of the entry that it follows.
+    /// The chain of the previous entry.
     pub(super) before: u32,
     pub(super) chain: u32,
 }
 
 impl Parts {
-    /// From an entry's first part.
+    /// Starts with an entry's first part.
     pub(super) fn begin(index: u64, head: &[u8]) -> Result<Self, Damage> {
         let numbers = head.split_first_chunk::<HEAD_BYTES>().and_then(|(numbers, body)| {
             let [before, chain, length] =
@@ -140,76 +139,73 @@ impl Parts {
         });
         let Some((before, chain, length, body)) = numbers else {
             return Err(format!(
-                "entry {index}: a head of {HEAD_BYTES} bytes was expected, {} came",
+                "entry {index}: expected a header of {HEAD_BYTES} bytes, got {}",
                 head.len()
             ));
         };
         Ok(Self { index, before, chain, length: length as usize, next: 1, body: body.to_vec() })
     }
 
-    /// Takes the next part.
+    /// Adds the next part.
     pub(super) fn add(&mut self, index: u64, part: u16, value: &[u8]) -> Result<(), Damage> {
         if (index, part) != (self.index, self.next) {
             let (expected, next) = (self.index, self.next);
-            return Err(format!("part {next} of entry {expected} was expected, part {part} of {index} came"));
+            return Err(format!("expected part {next} of entry {expected}, got part {part} of {index}"));
         }
         self.next = self.next.wrapping_add(1);
         self.body.extend_from_slice(value);
         Ok(())
     }
 
-    /// What the head says the chain is.
+    /// The chain recorded in the header.
     pub(super) fn chain(&self) -> u32 {
         self.chain
     }
 
-    /// Whether no part is missing.
     pub(super) fn is_whole(&self) -> bool {
         self.body.len() >= self.length
     }
 
-    /// The entry, if it is what was written.
+    /// Verifies the length and the checksum, and returns the entry.
     pub(super) fn finish(self) -> Result<Whole, Damage> {
         let (index, length, came) = (self.index, self.length, self.body.len());
         if came != length {
-            return Err(format!("entry {index}: {length} bytes were expected, {came} came"));
+            return Err(format!("entry {index}: expected {length} bytes, got {came}"));
         }
         let record = Record { index, body: self.body };
         let sum = chain(&record, self.before);
         if sum != self.chain {
             let expected = self.chain;
-            return Err(format!("entry {index}: checksum {expected:08x} was expected, {sum:08x} came"));
+            return Err(format!("entry {index}: expected checksum {expected:08x}, got {sum:08x}"));
         }
         Ok(Whole { record, before: self.before, chain: sum })
     }
 }
 
-/// A slot's value with how often the slot was kept, as it lies on the disk.
+/// Encodes a slot's value, with the number of votes saved so far.
 pub(super) fn slot_value(count: u64, value: &[u8]) -> Vec<u8> {
     summed(&[&count.to_le_bytes(), value].concat())
 }
 
-/// How often a slot was kept, and what it holds.
+/// Decodes a slot into its vote count and its value.
 pub(super) fn parse_slot(slot: Slot, bytes: &[u8]) -> Result<(u64, Vec<u8>), Damage> {
     let rest = checked(bytes).map_err(|damage| format!("{slot:?}: {damage}"))?;
     let Some((count, value)) = rest.split_first_chunk() else {
-        return Err(format!("{slot:?}: 8 bytes or more were expected, {} came", rest.len()));
+        return Err(format!("{slot:?}: expected at least 8 bytes, got {}", rest.len()));
     };
     Ok((u64::from_le_bytes(*count), value.to_vec()))
 }
 
-/// The anchor as it lies on the disk.
 pub(super) fn anchor_value(anchor: Anchor) -> Vec<u8> {
     summed(&[anchor.index.to_le_bytes().as_slice(), &anchor.chain.to_le_bytes()].concat())
 }
 
-/// The anchor from its bytes.
 pub(super) fn parse_anchor(bytes: &[u8]) -> Result<Anchor, Damage> {
-    let rest = checked(bytes).map_err(|damage| format!("the anchor: {damage}"))?;
+    let rest = checked(bytes).map_err(|damage| format!("anchor: {damage}"))?;
     let parsed = rest.split_first_chunk().and_then(|(index, chain)| {
         Some(Anchor { index: u64::from_le_bytes(*index), chain: u32::from_le_bytes(chain.try_into().ok()?) })
     });
-    parsed.ok_or_else(|| format!("the anchor: 12 bytes were expected, {} came", rest.len()))
+    parsed.ok_or_else(|| format!("anchor: expected 12 bytes, got {}", rest.len()))
 }
 
 fn summed(bytes: &[u8]) -> Vec<u8> {
@@ -218,12 +214,12 @@ fn summed(bytes: &[u8]) -> Vec<u8> {
 
 fn checked(bytes: &[u8]) -> Result<&[u8], Damage> {
     let Some((expected, rest)) = bytes.split_first_chunk() else {
-        return Err(format!("a checksum was expected, {} bytes came", bytes.len()));
+        return Err(format!("expected a 4-byte checksum, got {} bytes", bytes.len()));
     };
     let (expected, sum) = (u32::from_le_bytes(*expected), crc32fast::hash(rest));
     if expected == sum {
         Ok(rest)
     } else {
-        Err(format!("checksum {expected:08x} was expected, {sum:08x} came"))
+        Err(format!("expected checksum {expected:08x}, got {sum:08x}"))
     }
 }

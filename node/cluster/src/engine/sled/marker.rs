@@ -1,18 +1,17 @@
-//! The marker: a small file beside the log that remembers how far the log had come.
+//! The marker: a small file next to the log that records the log's progress.
 //!
-//! sled has been seen to reopen a file that it can't read as an empty store, with no error. A voter that comes back empty
-//! under its old id may vote twice and un-commits what was granted, and no other node can notice. So the log says
-//! elsewhere what it holds at least, and one that holds less is refused.
+//! sled can reopen an unreadable file as an empty store without reporting an error. A voter that restarts empty under
+//! its old ID may vote twice and undo committed grants, and no other node can detect that. The marker therefore records
+//! the minimum that the log contains, and a log with less is rejected.
 //!
-//! **When it moves.** Not with each commit: an entry is acknowledged after its own sync, and the marker makes nothing more
-//! durable; it is there to notice a store that lost what it had. It is written after what it tells of is durable, so it
-//! never asks for too much, and before a truncation takes effect it goes back first. It moves with every vote (rare, and a
-//! forgotten vote is a second vote), and else about once a second under load, when the log comes to rest, and at a clean
-//! stop. What it can miss is thus the loss of nothing but the last second of entries before a crash, out of a file whose
-//! every block was synced: neither a killed process nor a power cut does that, only a damaged medium, in its last blocks.
-//! The tip notices that.
+//! **Updates.** The marker only detects data loss and adds no durability, so it is not written on every commit. It is
+//! written after the data it describes is durable, and it is lowered before a truncation, so it is never ahead of the
+//! log. It is updated on every vote (votes are rare, and a lost vote allows a second one), about once per second under
+//! load, when the log becomes idle, and on a clean shutdown. It can therefore only miss the loss of the last second of
+//! synced entries before a crash. A killed process or a power loss cannot cause that, only damage to the file's last
+//! blocks. The tip file detects that case.
 //!
-//! Its text is for people too:
+//! The format is human-readable:
 //!
 //! ```text
 //! tollgate-log 1
@@ -29,26 +28,26 @@ use std::path::Path;
 
 use super::error::{OpenError, Owner};
 
-/// The format of the log and its marker. A newer one is refused: it may mean something else.
+/// The format version of the log and its marker. Newer versions are rejected.
 pub(super) const FORMAT: u64 = 1;
 
-/// What the log holds at least.
+/// How much a log contains.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Reached {
-    /// The last index, present or purged.
+    /// The last index, stored or purged.
     pub index: Option<u64>,
-    /// How many votes were saved.
+    /// The number of votes saved.
     pub votes: u64,
 }
 
 impl Reached {
-    /// Whether a log that holds this much has all that `other` tells of.
+    /// Whether this includes everything in `other`.
     pub(super) fn covers(self, other: Self) -> bool {
         self.index >= other.index && self.votes >= other.votes
     }
 }
 
-/// Reads the marker; None where there is no file.
+/// Reads the marker. Returns `None` if the file does not exist.
 pub(super) fn load(path: &Path, owner: Owner) -> Result<Option<Reached>, OpenError> {
     let text = match fs::read(path) {
         Ok(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
@@ -66,14 +65,14 @@ pub(super) fn load(path: &Path, owner: Owner) -> Result<Option<Reached>, OpenErr
     Ok(Some(reached))
 }
 
-/// Writes the marker so that a crash leaves the old one or the new one, and a power cut the new one once this has returned.
+/// Replaces the marker atomically. The new marker is durable when this returns.
 pub(super) fn store(path: &Path, owner: Owner, reached: Reached) -> io::Result<()> {
     let next = path.with_extension("next");
     let mut file = File::create(&next)?;
     file.write_all(text(owner, reached).as_bytes())?;
     file.sync_all()?;
     fs::rename(&next, path)?;
-    let folder = path.parent().ok_or_else(|| io::Error::other("the marker lies in a folder"))?;
+    let folder = path.parent().ok_or_else(|| io::Error::other("the marker has no parent folder"))?;
     File::open(folder)?.sync_all()
 }
 
@@ -92,25 +91,25 @@ fn parse(text: &str) -> Result<(Owner, Reached), String> {
     let (body, sum) = text.split_at(text.rfind("sum ").unwrap_or(text.len()));
     if number(sum.trim_end(), "sum", 16) != Some(u128::from(crc32fast::hash(body.as_bytes()))) {
         let expected = crc32fast::hash(body.as_bytes());
-        return Err(format!("a last line \"sum {expected:08x}\" was expected, {sum:?} came"));
+        return Err(format!("expected a last line \"sum {expected:08x}\", got {sum:?}"));
     }
     let lines: Vec<&str> = body.lines().collect();
     let [_, cluster, node, reached, votes] = lines[..] else {
-        return Err(format!("six lines were expected, {} came", lines.len() + 1));
+        return Err(format!("expected 6 lines, got {}", lines.len() + 1));
     };
     let field = |line, name, radix| {
-        number(line, name, radix).ok_or_else(|| format!("{name} and a number was expected, {line:?} came"))
+        number(line, name, radix).ok_or_else(|| format!("expected `{name} <number>`, got {line:?}"))
     };
     let small = |line, name| {
         let wide = field(line, name, 10)?;
-        u64::try_from(wide).map_err(|_| format!("{name}: at most {} was expected, {wide} came", u64::MAX))
+        u64::try_from(wide).map_err(|_| format!("{name}: expected at most {}, got {wide}", u64::MAX))
     };
     let owner = Owner { cluster: field(cluster, "cluster", 16)?, node: small(node, "node")? };
     let index = if reached == "reached nothing" { None } else { Some(small(reached, "reached")?) };
     Ok((owner, Reached { index, votes: small(votes, "votes")? }))
 }
 
-/// The number of a line `name number`.
+/// Parses a line of the form `name number`.
 fn number(line: &str, name: &str, radix: u32) -> Option<u128> {
     let (found, digits) = line.split_once(' ')?;
     (found == name).then(|| u128::from_str_radix(digits, radix).ok())?

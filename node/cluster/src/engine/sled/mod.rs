@@ -1,28 +1,28 @@
-//! The log on sled 0.34, made durable and made to notice.
+//! The log engine on sled 0.34, with added durability and corruption detection.
 //!
-//! What sled lacks, and what stands here instead:
+//! Limitations of sled, and the workarounds:
 //!
-//! | sled 0.34.7 | here |
+//! | sled 0.34.7 | Workaround |
 //! | --- | --- |
-//! | `flush` hands pages to the disk and syncs nothing | [`sync`](LogEngine::sync) also calls `fdatasync` on a descriptor of our own |
-//! | configuration and folders are never synced | done once, when the log is made |
-//! | a file that it can't read may open as an empty store | a marker file beside it, and every entry chained to the one before |
-//! | large pages go to files that nobody syncs | bodies are cut into small parts |
-//! | it panics on some damage | caught when opening; later, by whoever runs the engine |
+//! | `flush` writes pages but does not sync them | [`sync`](LogEngine::sync) also calls `fdatasync` on a separate descriptor |
+//! | Configuration and folders are never synced | They are synced once, when the log is created |
+//! | An unreadable file may open as an empty store | A marker file, and a checksum chain over all entries |
+//! | Large pages go to files that are never synced | Bodies are split into small parts |
+//! | Some corruption causes a panic | Caught on open, and afterwards by the writer |
 //!
-//! What it costs (`cargo bench -p tollgate-cluster --bench log`; entries of 512 bytes, two cores that others kept busy, so
-//! the CPU is to be trusted and the rest is a range over several runs; a plain file is appended to and synced beside it):
+//! Cost, from `cargo bench -p tollgate-cluster --bench log` with 512-byte entries on two busy cores. CPU time is
+//! reliable, and the other figures are ranges over several runs. The baseline appends to a plain file and syncs it.
 //!
-//! | entries a group | CPU us an entry: plain file, engine, behind the writer | p50 ms of a group: engine, behind the writer |
+//! | Entries per batch | CPU µs per entry: plain file, engine, through the writer | p50 ms per batch: engine, through the writer |
 //! | ---: | --- | --- |
 //! | 1 | 90–180, 250–350, 290–460 | 0.3–0.4, 0.3–0.4 |
 //! | 16 | 9–16, 24–35, 29–42 | 0.5–3.0, 0.5–3.7 |
 //! | 128 | 3, 10–14, 11–20 | 2–8, 2–14 |
 //!
-//! In entries a second it stood between 0.7 and 8 times the plain file, which waits for the file system's journal with each
-//! group since it grows with each. Leases keep the log at some hundred entries a second: a few percent of a core.
+//! Throughput was 0.7 to 8 times that of the plain file, which grows with every batch and so waits for the file
+//! system's journal each time. Leases keep the load at a few hundred entries per second, or a few percent of a core.
 //!
-//! An error is final: what it left on the disk is not known, so everything after it is refused.
+//! Errors are permanent: the state of the disk is unknown after an error, so all later operations fail.
 
 mod error;
 mod frame;
@@ -43,30 +43,30 @@ use self::frame::{Anchor, Parts};
 use self::scan::{damage, disk, scan};
 use super::{LogEngine, Record, Slot};
 
-/// Entries that one batch removes: sled holds a batch in memory, and locks out readers meanwhile.
+/// Maximum entries removed per batch. sled keeps a batch in memory and blocks readers while it applies the batch.
 const REMOVED_AT_ONCE: u64 = 256;
 
-/// A log in a folder of its own.
+/// A log stored in a dedicated folder.
 pub struct SledEngine {
     db: Db,
-    /// The same file that `db` writes: an error of the disk is told to each descriptor once, so ours hears of those too that
-    /// came up while sled synced in the background.
+    /// A second descriptor for the file that `db` writes. The kernel reports a disk error once per descriptor, so this
+    /// one also sees errors from sled's background syncs.
     file: File,
     marker: PathBuf,
     tip: tip::Tip,
     owner: Owner,
     held: Held,
-    /// What the marker says.
+    /// The progress recorded in the marker.
     marked: Reached,
     unsynced: bool,
     failure: Option<(io::ErrorKind, String)>,
 }
 
-/// What the store holds, synced or not.
+/// A summary of the store's contents, including unsynced changes.
 #[derive(Clone, Copy, Debug, Default)]
 struct Held {
     range: Option<(u64, u64)>,
-    /// Of the last entry, or of the anchor: what the next entry is chained to.
+    /// The chain of the last entry, or of the anchor. The next entry links to it.
     chain: u32,
     anchor: Option<Anchor>,
     votes: u64,
@@ -78,7 +78,7 @@ impl Held {
         Reached { index: self.range.map(|(_, last)| last).max(purged), votes: self.votes }
     }
 
-    /// Without entries, the anchor is all that the next one stands on.
+    /// Marks the log as empty, so that the next entry links to the anchor.
     fn emptied(&mut self) {
         self.range = None;
         self.chain = self.anchor.map_or(0, |anchor| anchor.chain);
@@ -125,13 +125,13 @@ impl LogEngine for SledEngine {
         for (index, whole) in (first..end).zip(scan(&self.db, first..=end - 1)) {
             let record = whole?.record;
             if record.index != index {
-                return Err(damage(format!("entry {index} was expected, {} came", record.index)));
+                return Err(damage(format!("expected entry {index}, got entry {}", record.index)));
             }
             found.push(record);
         }
         if found.len() as u64 != end - first {
             let missing = first + found.len() as u64;
-            return Err(damage(format!("entry {missing} was expected, none came")));
+            return Err(damage(format!("entry {missing} is missing")));
         }
         Ok(found)
     }
@@ -159,7 +159,7 @@ impl LogEngine for SledEngine {
 }
 
 impl SledEngine {
-    /// The last index that it once had, if it has lost its end.
+    /// If the log has lost its newest entries, returns the last index that it had.
     pub fn lost_up_to(&self) -> Option<u64> {
         Some(self.tip.index()).filter(|tip| *tip > self.held.reached().index.unwrap_or(0))
     }
@@ -170,7 +170,7 @@ impl SledEngine {
         for record in entries {
             if let Some(last) = held.reached().index.filter(|last| last.checked_add(1) != Some(record.index))
             {
-                let what = format!("an entry after {last} was expected, {} came", record.index);
+                let what = format!("expected the entry after {last}, got entry {}", record.index);
                 return Err(io::Error::new(io::ErrorKind::InvalidInput, what));
             }
             let (values, chain) = frame::entry_values(record, held.chain).map_err(damage)?;
@@ -192,7 +192,7 @@ impl SledEngine {
         };
         let kept = last.filter(|last| *last >= first);
         let anchored = self.held.anchor.map(|anchor| anchor.index);
-        // Before anything is gone, or a crash between the two would look like a loss.
+        // Lower the marker first. Otherwise a crash between the two steps would look like data loss.
         if self.marked.index > kept.max(anchored) {
             self.mark(Reached { index: kept.max(anchored), ..self.marked })?;
         }
@@ -200,7 +200,7 @@ impl SledEngine {
             self.tip.fix(self.tip.index().min(kept.max(anchored).unwrap_or(0)))?;
         }
         let lowest = kept.map_or(first, |kept| kept + 1);
-        // From the end, so that a crash between two batches leaves no hole.
+        // Remove from the end, so that a crash between two batches leaves no gap.
         loop {
             let from = lowest.max((end + 1).saturating_sub(REMOVED_AT_ONCE));
             self.remove(from..=end, None)?;
@@ -238,7 +238,7 @@ impl SledEngine {
         Ok(())
     }
 
-    /// The log goes on after an index that was never here: a snapshot brought it.
+    /// Continues the log after an index that was never stored here because it came with a snapshot.
     fn stand_on(&mut self, index: u64) -> io::Result<()> {
         let anchor = Anchor { index, chain: 0 };
         self.db.insert(frame::ANCHOR, frame::anchor_value(anchor)).map_err(disk)?;
@@ -262,10 +262,10 @@ impl SledEngine {
         Ok(())
     }
 
-    /// What an entry says its chain is.
+    /// Reads the chain from an entry's header.
     fn chain_of(&self, index: u64) -> io::Result<u32> {
         let head = self.db.get(frame::entry_key(index, 0)).map_err(disk)?;
-        let head = head.ok_or_else(|| damage(format!("entry {index} was expected, none came")))?;
+        let head = head.ok_or_else(|| damage(format!("entry {index} is missing")))?;
         Parts::begin(index, &head).map(|parts| parts.chain()).map_err(damage)
     }
 
@@ -277,7 +277,7 @@ impl SledEngine {
         Ok(())
     }
 
-    /// Does something whose failure is the end.
+    /// Runs `work`. If it fails, the engine fails permanently.
     fn finally<T>(&mut self, work: impl FnOnce(&mut Self) -> io::Result<T>) -> io::Result<T> {
         self.alive()?;
         let result = work(self);
@@ -290,7 +290,7 @@ impl SledEngine {
     fn alive(&self) -> io::Result<()> {
         match &self.failure {
             None => Ok(()),
-            Some((kind, what)) => Err(io::Error::new(*kind, format!("the log has failed before: {what}"))),
+            Some((kind, what)) => Err(io::Error::new(*kind, format!("the log failed earlier: {what}"))),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Making a log and opening one again: nothing is served before all of it was read and fits together.
+//! Creating and reopening a log. The whole log is read and verified before it is used.
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io;
@@ -15,19 +15,19 @@ use super::scan::{damage, disk, scan};
 use super::tip::Tip;
 use super::{Held, OpenError, Owner, Reached, SledEngine, marker};
 
-/// sled's folder, and its file in there.
+/// sled's folder, and its data file in that folder.
 const STORE: &str = "sled";
 const STORE_FILE: &str = "db";
 const MARKER: &str = "marker";
 const TIP: &str = "tip";
-/// Pages that sled keeps in memory. The newest entries, which are read most, are kept by the writer.
+/// Size of sled's page cache. The writer caches the newest entries, which are read most often.
 const CACHE_BYTES: u64 = 16 << 20;
-/// A store that was just closed in this process keeps its lock until its last thread is gone.
+/// A store that this process just closed stays locked until its last thread exits.
 const LOCK_WAIT: Duration = Duration::from_secs(5);
 const LOCK_PAUSE: Duration = Duration::from_millis(5);
 
 impl SledEngine {
-    /// Makes the log of a new node. What an interrupted call left is taken over, if it holds nothing.
+    /// Creates the log of a new node. Reuses an empty log left by an interrupted call.
     pub fn create(folder: &Path, owner: Owner) -> Result<Self, OpenError> {
         make_folder(folder).map_err(|source| OpenError::Io { path: folder.to_owned(), source })?;
         let exists = OpenError::Exists { path: folder.to_owned() };
@@ -44,12 +44,11 @@ impl SledEngine {
         Ok(engine)
     }
 
-    /// Opens the log of a node that has one. All of it is read: what is damaged, is of another node, or holds less than it
-    /// once did is refused.
+    /// Opens an existing log and reads all of it. Fails if it is corrupt, belongs to another node or has lost data.
     pub fn open(folder: &Path, owner: Owner) -> Result<Self, OpenError> {
         let held = marker::load(&folder.join(MARKER), owner)?;
         let lost = |found| OpenError::Lost { path: folder.to_owned(), held, found };
-        // sled would make a new file.
+        // Check that the file exists, because sled would create a new one.
         let Some(marked) = held.filter(|_| folder.join(STORE).join(STORE_FILE).exists()) else {
             return Err(lost(None));
         };
@@ -59,13 +58,14 @@ impl SledEngine {
             return Err(lost(Some(found)));
         }
         engine.marked = marked;
-        // After a crash of the process alone, what was found may lie in the page cache only; it counts as durable from here on.
+        // After a process crash, the data may be only in the page cache. Sync it, because it counts as durable from now
+        // on.
         engine.sync().map_err(|source| OpenError::Io { path: folder.to_owned(), source })?;
         Ok(engine)
     }
 
-    /// The same, but a log that has all its votes and lacks only its last entries opens: other nodes have those.
-    /// [`lost_up_to`](Self::lost_up_to) tells of it until they are back.
+    /// Like `open`, but accepts a log that has all its votes and lacks only its newest entries, which other nodes have.
+    /// [`lost_up_to`](Self::lost_up_to) reports the loss until they are replicated again.
     pub fn open_to_mend(folder: &Path, owner: Owner) -> Result<Self, OpenError> {
         match Self::open(folder, owner) {
             Err(OpenError::Lost { held: Some(held), found: Some(found), path })
@@ -81,9 +81,9 @@ impl SledEngine {
         }
     }
 
-    /// What sled does not sync by itself, then the marker, which says that the log exists.
+    /// Syncs the files that sled does not sync, then writes the marker, which records that the log exists.
     fn settle(&mut self, folder: &Path) -> io::Result<()> {
-        // A relative name may have no parent in it.
+        // A relative path may have no parent component.
         let folder = folder.canonicalize()?;
         let store = folder.join(STORE);
         self.db.flush().map_err(disk)?;
@@ -99,7 +99,7 @@ impl SledEngine {
     }
 }
 
-/// What a slot holds, and how often it was kept.
+/// Returns a slot's vote count and value.
 pub(super) fn slot(db: &Db, slot: Slot) -> io::Result<Option<(u64, Vec<u8>)>> {
     let bytes = db.get(frame::slot_key(slot)).map_err(disk)?;
     bytes.map(|bytes| frame::parse_slot(slot, &bytes).map_err(damage)).transpose()
@@ -107,14 +107,14 @@ pub(super) fn slot(db: &Db, slot: Slot) -> io::Result<Option<(u64, Vec<u8>)>> {
 
 fn start(folder: &Path, owner: Owner) -> Result<SledEngine, OpenError> {
     let store = folder.join(STORE);
-    // sled panics on some damage rather than say so.
+    // sled panics on some corruption instead of returning an error.
     let opened = catch_unwind(AssertUnwindSafe(|| {
         let db = open_store(&store)?;
         let held = verify(&db)?;
         let file = OpenOptions::new().read(true).write(true).open(store.join(STORE_FILE))?;
         Ok((db, held, file))
     }));
-    let opened = opened.unwrap_or_else(|_| Err(damage("sled gave up on it".to_owned())));
+    let opened = opened.unwrap_or_else(|_| Err(damage("sled panicked while opening it".to_owned())));
     let (db, held, file) = opened.map_err(|source| refused(store.join(STORE_FILE), source))?;
     let marker = folder.join(MARKER);
     let tip =
@@ -140,7 +140,7 @@ fn refused(path: PathBuf, source: io::Error) -> OpenError {
     }
 }
 
-/// sled writes a snapshot of its own under such a name, and takes one that was never finished for its newest: it reads the whole
+/// Removes sled's unfinished internal snapshots. sled would mistake one for its newest snapshot, and can read the whole
 /// store without it.
 fn remove_unfinished(store: &Path) -> io::Result<()> {
     let files = match fs::read_dir(store) {
@@ -172,7 +172,7 @@ fn open_store(store: &Path) -> io::Result<Db> {
     }
 }
 
-/// Reads everything, and says what it is.
+/// Reads and verifies the whole store.
 fn verify(db: &Db) -> io::Result<Held> {
     for key in db.iter().keys() {
         frame::Key::parse(&key.map_err(disk)?).map_err(damage)?;
@@ -188,12 +188,12 @@ fn verify(db: &Db) -> io::Result<Held> {
     for whole in scan(db, 0..=u64::MAX) {
         let whole = whole?;
         let index = whole.record.index;
-        // The chain covers the index, so an entry that is missing breaks it too.
+        // The chain covers the index, so a missing entry also breaks it.
         if whole.before != held.chain {
             let place = held.reached().index.map_or("the start".to_owned(), |last| format!("entry {last}"));
             let (expected, came) = (held.chain, whole.before);
             return Err(damage(format!(
-                "what follows {place} with chain {expected:08x} was expected, entry {index} after {came:08x} came"
+                "broken checksum chain after {place}: expected {expected:08x}, entry {index} links to {came:08x}:08x} came"
             )));
         }
         held.range = Some((held.range.map_or(index, |(first, _)| first), index));
@@ -205,7 +205,7 @@ fn verify(db: &Db) -> io::Result<Held> {
 #[cfg(unix)]
 fn make_folder(folder: &Path) -> io::Result<()> {
     use std::os::unix::fs::DirBuilderExt;
-    // The log holds hashes of keys and who spends what: for its owner alone.
+    // The log contains key hashes and spending data, so only the owner may access it.
     DirBuilder::new().recursive(true).mode(0o700).create(folder)
 }
 

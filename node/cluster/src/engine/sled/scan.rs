@@ -1,4 +1,4 @@
-//! Reading entries out of sled: parts become entries, and whatever does not fit is an error that says where.
+//! Reads entries from sled, reassembling their parts and reporting the location of any corruption.
 
 use std::io;
 use std::ops::RangeInclusive;
@@ -7,13 +7,13 @@ use ::sled::{Db, IVec};
 
 use super::frame::{Damage, Key, Parts, Whole, entry_key};
 
-/// Whole entries in order, their checksums tried, not their links.
+/// Iterates over complete entries in order. Verifies their checksums, but not the links between them.
 pub(super) struct Scan<I> {
     values: I,
     parts: Option<Parts>,
 }
 
-/// The entries of a range of indexes.
+/// Scans the entries in an index range.
 pub(super) fn scan(
     db: &Db,
     range: RangeInclusive<u64>,
@@ -25,7 +25,7 @@ impl<I: Iterator<Item = ::sled::Result<(IVec, IVec)>>> Scan<I> {
     fn take(&mut self, key: &[u8], value: &[u8]) -> Result<(), Damage> {
         let (index, part) = match Key::parse(key)? {
             Key::Entry { index, part } => (index, part),
-            Key::Slot(_) | Key::Anchor => return Err(format!("an entry was expected at {key:02x?}")),
+            Key::Slot(_) | Key::Anchor => return Err(format!("expected an entry key, got {key:02x?}")),
         };
         match &mut self.parts {
             Some(parts) => parts.add(index, part, value),
@@ -33,7 +33,7 @@ impl<I: Iterator<Item = ::sled::Result<(IVec, IVec)>>> Scan<I> {
                 self.parts = Some(Parts::begin(index, value)?);
                 Ok(())
             }
-            None => Err(format!("part 0 of entry {index} was expected, part {part} came")),
+            None => Err(format!("expected part 0 of entry {index}, got part {part}")),
         }
     }
 }
@@ -53,25 +53,24 @@ impl<I: Iterator<Item = ::sled::Result<(IVec, IVec)>>> Iterator for Scan<I> {
                     }
                 }
                 Some(Err(error)) => return Some(Err(disk(error))),
-                // What is left is too short, and says so.
+                // Any remaining entry is incomplete, which `finish` reports.
                 None => return self.parts.take().map(|parts| parts.finish().map_err(damage)),
             }
         }
     }
 }
 
-/// What does not fit.
 pub(super) fn damage(what: Damage) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, what)
 }
 
-/// What sled says, with damage told apart from a disk that says no.
+/// Converts a sled error. I/O errors pass through, and all others become `InvalidData`.
 pub(super) fn disk(error: ::sled::Error) -> io::Error {
     match error {
         ::sled::Error::Io(error) => error,
         ::sled::Error::Corruption { at, .. } => {
-            let place = at.map_or("an unknown place".to_owned(), |at| format!("{at:?}"));
-            damage(format!("sled can't read its file at {place}"))
+            let place = at.map_or("an unknown offset".to_owned(), |at| format!("{at:?}"));
+            damage(format!("sled cannot read its file at {place}"))
         }
         other @ (::sled::Error::CollectionNotFound(_)
         | ::sled::Error::Unsupported(_)

@@ -1,6 +1,6 @@
-//! The tip: the last index that was acknowledged, in a file of twelve bytes. It is overwritten after each sync and not synced itself,
-//! so it costs a microsecond and may be too low after a power cut, never too high. It notices what the marker is too slow for: a log
-//! that lost its last second.
+//! The tip: a 12-byte file with the last acknowledged index. It is overwritten after each sync but not synced itself,
+//! so it costs about a microsecond. After a power loss it may be too low, but never too high. It detects the loss of
+//! the last second of entries, which the marker can miss.
 
 use std::fs::File;
 use std::io;
@@ -13,7 +13,7 @@ pub(super) struct Tip {
 }
 
 impl Tip {
-    /// One that is missing or torn says nothing.
+    /// Opens the file. A missing or torn file is read as index 0.
     pub(super) fn open(path: &Path) -> io::Result<Self> {
         let file = File::options().read(true).write(true).create(true).truncate(false).open(path)?;
         let (mut index, mut sum) = ([0; 8], [0; 4]);
@@ -26,12 +26,12 @@ impl Tip {
         self.index
     }
 
-    /// The log is durable up to here.
+    /// Records that the log is durable up to `index`.
     pub(super) fn raise(&mut self, index: u64) -> io::Result<()> {
         if index > self.index { self.write(index) } else { Ok(()) }
     }
 
-    /// Says exactly this, also after a power cut.
+    /// Sets the index, even to a lower value, and syncs the file.
     pub(super) fn fix(&mut self, index: u64) -> io::Result<()> {
         self.write(index)?;
         self.file.sync_all()
