@@ -1,8 +1,8 @@
-//! What durable entries cost: our log beside a plain file that is appended to and synced, in one run, so that a busy machine
-//! slows both.
+//! Benchmarks durable appends to the Raft log against a plain file with `fdatasync`. Both are measured in the same run,
+//! so that load on the machine affects both.
 //!
 //! ```sh
-//! cargo bench -p tollgate-cluster --bench log            # in the machine's folder for temporary files
+//! cargo bench -p tollgate-cluster --bench log            # in the system's temporary directory
 //! TMPDIR=/data cargo bench -p tollgate-cluster --bench log
 //! ```
 
@@ -18,10 +18,10 @@ const ENTRY_BYTES: usize = 512;
 const BATCHES: [u64; 3] = [1, 16, 128];
 const ROUNDS: usize = 5;
 const ROUND: Duration = Duration::from_secs(1);
-/// What `/proc/self/stat` counts in, on every Linux there is.
+/// The time unit of `/proc/self/stat` (`USER_HZ`) on Linux.
 const TICKS_A_SECOND: f64 = 100.0;
 
-/// Appends a batch whose first index is given, and returns when it is durable.
+/// Takes the first index and the batch size, appends the batch, and returns when it is durable.
 type Append = Box<dyn FnMut(u64, u64) -> io::Result<()>>;
 
 #[derive(Clone, Copy, Default)]
@@ -34,7 +34,7 @@ struct Figures {
 
 fn main() -> io::Result<()> {
     let folder = tempfile::tempdir()?;
-    println!("{ENTRY_BYTES}-byte entries, durable batch by batch, in {}\n", folder.path().display());
+    println!("{ENTRY_BYTES}-byte entries, synced after each batch, in {}\n", folder.path().display());
     println!(
         "{:<34} {:>6} {:>11} {:>6} {:>9} {:>13}",
         "", "batch", "entries/s", "ratio", "p50 ms", "CPU us/entry"
@@ -45,7 +45,7 @@ fn main() -> io::Result<()> {
         let ways = [plain_file(&at("plain"))?, on_engine(new_engine(&at("engine"))?), through_writer(log)?];
         let mut ways = ways.map(|append| (append, 1, Vec::new()));
         for _round in 0..ROUNDS {
-            // In turns, so that a busy moment of the machine does not fall on one of them alone.
+            // Interleave the variants, so that a load spike does not affect only one of them.
             for (append, next, figures) in &mut ways {
                 figures.push(measure(append, next, batch)?);
             }
@@ -93,7 +93,7 @@ fn entries(first: u64, batch: u64) -> Vec<Record> {
     (first..first + batch).map(|index| Record { index, body: body(index) }).collect()
 }
 
-/// One round, from the index where the one before it ended.
+/// Measures one round. Appends from index `next` and advances it.
 fn measure(append: &mut Append, next: &mut u64, batch: u64) -> io::Result<Figures> {
     let (begun, cpu) = (Instant::now(), cpu_seconds()?);
     let mut took = Vec::new();
@@ -112,7 +112,7 @@ fn measure(append: &mut Append, next: &mut u64, batch: u64) -> io::Result<Figure
     })
 }
 
-/// Of some rounds, by entries a second.
+/// Returns the round with the median throughput.
 fn median(mut rounds: Vec<Figures>) -> Figures {
     rounds.sort_by(|one, other| (one.entries / one.seconds).total_cmp(&(other.entries / other.seconds)));
     rounds[rounds.len() / 2]
@@ -125,12 +125,12 @@ fn print(name: &str, batch: u64, figures: Figures, base: Figures) {
     println!("{name:<34} {batch:>6} {rate:>11.0} {ratio:>6.2} {:>9.2} {cpu:>13.1}", figures.median_ms);
 }
 
-#[expect(clippy::cast_precision_loss, reason = "what is counted here stays far below 2^52")]
+#[expect(clippy::cast_precision_loss, reason = "the counts stay far below 2^52")]
 fn count(number: usize) -> f64 {
     number as f64
 }
 
-/// What all threads of this process have used so far.
+/// Returns the CPU time that all threads of this process have used.
 fn cpu_seconds() -> io::Result<f64> {
     let stat = fs::read_to_string("/proc/self/stat")?;
     let fields = stat.rsplit(") ").next().unwrap_or_default().split(' ');

@@ -1,6 +1,7 @@
-//! What gossip costs a node, and how soon a death is known: so many real nodes on loopback.
-//! `cargo run --release -p tollgate-cluster --example gossip_cost -- NODES [SLOWER]`. On a small machine, rounds can be so many times
-//! slower; the figures are those of the real pace.
+//! Measures gossip bandwidth per node and failure detection time, with real nodes on the loopback interface.
+//!
+//! `cargo run --release -p tollgate-cluster --example gossip_cost -- NODES [SLOWER]`. On a small machine, `SLOWER`
+//! multiplies the gossip interval. The results are scaled back to the normal interval.
 
 use std::error::Error;
 
@@ -22,14 +23,14 @@ async fn main() -> Result<(), Box<dyn Error>> {
             listen: ([127, 0, 0, 1], 0).into(),
             advertise: None,
             seeds: nodes.iter().rev().step_by(10).map(|one| one.address().to_string()).collect(),
-            keys: Keyring::of(Key::derive(&[7; 32], "measured").map_err(|_| "a short key")?),
+            keys: Keyring::of(Key::derive(&[7; 32], "measured").map_err(|_| "the key is too short")?),
             about: About::default(),
             interval: Config::INTERVAL * slower,
         };
         nodes.push(start(config).await?);
     }
     let mut applied = 1_000_000;
-    // A round of a busy cluster. How many nodes have a wrong view after it.
+    // Runs one gossip round of a busy cluster. Returns the number of nodes whose view is then incorrect.
     let mut round = async |nodes: &[Gossip]| {
         applied += 7;
         for one in nodes {
@@ -45,12 +46,12 @@ async fn main() -> Result<(), Box<dyn Error>> {
         wrong += round(&nodes).await;
     }
     let rate = (sent(&nodes) - before) / count / (Config::INTERVAL * MEASURED_ROUNDS).as_secs();
-    println!("{count} nodes: each sends {rate} bytes a second; {wrong} wrong views");
+    println!("{count} nodes: each sends {rate} bytes per second; {wrong} incorrect views");
     nodes.pop();
     let mut rounds = 1;
     while round(&nodes).await > 0 {
         rounds += 1;
     }
-    println!("all know of a death after {:?}", Config::INTERVAL * rounds);
+    println!("all nodes detected a failed node after {:?}", Config::INTERVAL * rounds);
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Gossip between real nodes over UDP on loopback: who sees whom, how soon, and what strangers can do about it (nothing).
+//! Gossip between real nodes over loopback UDP: discovery, propagation time, and rejection of unauthenticated senders.
 
 use std::future::Future;
 use std::net::SocketAddr;
@@ -19,9 +19,9 @@ use tollgate_cluster::gossip::{Config, Gossip, StartError, start};
 use tollgate_cluster::raft::types::Member;
 
 const CLUSTER: &str = "5f0c";
-/// Far more than anything here takes: a bound, so that a failure ends.
+/// Much longer than any step takes. It only keeps a failing test from hanging.
 const BOUND: Duration = Duration::from_secs(20);
-/// How often a number is looked at that nobody announces.
+/// Poll interval for counters that have no change notification.
 const LOOK: Duration = Duration::from_millis(5);
 
 fn key(number: u8) -> Key {
@@ -53,7 +53,7 @@ fn config(node: NodeId, seeds: &[SocketAddr]) -> Config {
     }
 }
 
-/// So many nodes, each of which knows the first one's address.
+/// Starts `count` nodes, with the first one as the seed.
 async fn nodes(count: NodeId) -> Vec<Gossip> {
     let first = start(config(1, &[])).await.expect("the first one starts");
     let seeds = [first.address()];
@@ -107,7 +107,7 @@ fn count(node: &Gossip, why: Dropped) -> u64 {
     node.dropped().into_iter().find(|(reason, _)| *reason == why).expect("every reason is counted").1
 }
 
-/// Waits for a number that is not watched.
+/// Polls until the node has dropped `at_least` datagrams for this reason.
 async fn until_dropped(node: &Gossip, why: Dropped, at_least: u64) {
     let reached = async {
         while count(node, why) < at_least {
@@ -138,7 +138,7 @@ async fn a_death_is_noticed_and_a_new_start_too() {
     drop(nodes.pop());
     until_all_see(&nodes, &[1, 2]).await;
     let took = died.elapsed();
-    // A node that starts again before it was forgotten is there at once, as its new start.
+    // A node that restarts before it is forgotten reappears immediately, with a new generation.
     let again = start(config(3, &[nodes[0].address()])).await.unwrap();
     until_all_see(&nodes, &[1, 2, 3]).await;
     assert!(nodes[0].peers().borrow()[&3].generation > first_start);
@@ -158,7 +158,7 @@ async fn news_reach_all_within_two_rounds() {
             .await;
     }
     let took = said.elapsed();
-    assert!(nodes[1].unhealthy().borrow().is_empty(), "what a node says itself is no news to it");
+    assert!(nodes[1].unhealthy().borrow().is_empty(), "a node does not receive its own reports");
 
     nodes[1].say_duty(Duty::Draining);
     nodes[1].say_applied(42);
@@ -167,7 +167,7 @@ async fn news_reach_all_within_two_rounds() {
         until("duty and applied index", &mut node.peers(), told).await;
     }
     nodes[1].say_healthy("eu/openai");
-    until("the verdict taken back", &mut nodes[0].unhealthy(), Verdicts::is_empty).await;
+    until("the withdrawal of the report", &mut nodes[0].unhealthy(), Verdicts::is_empty).await;
     assert!(took < 2 * Config::INTERVAL, "it took {took:?}");
 }
 
@@ -177,9 +177,9 @@ async fn a_verdict_ends_by_itself() {
     until_all_see(&nodes, &[1, 2]).await;
     nodes[1].say_unhealthy("eu/openai", SystemTime::now() + Duration::from_millis(700));
     until("the verdict", &mut nodes[0].unhealthy(), |all| all.contains_key("eu/openai")).await;
-    until("its end", &mut nodes[0].unhealthy(), Verdicts::is_empty).await;
+    until("the expiry of the report", &mut nodes[0].unhealthy(), Verdicts::is_empty).await;
     let unsaid = |view: &View| view[&2].news.unhealthy.is_empty();
-    until("that it is not said any more", &mut nodes[0].peers(), unsaid).await;
+    until("the removal of the report from gossip", &mut nodes[0].peers(), unsaid).await;
 }
 
 #[tokio::test]
@@ -188,7 +188,7 @@ async fn a_rogue_without_the_key_appears_nowhere() {
     until_all_see(&nodes, &[1, 2]).await;
     let before = nodes[0].peers().borrow().clone();
 
-    // It knows the cluster's name, all addresses, and claims to be a later start of node 2.
+    // The rogue node knows the cluster's name and all addresses, and claims to be a newer generation of node 2.
     let listen: SocketAddr = ([127, 0, 0, 1], 0).into();
     let address = UdpSocket::bind(listen).await.unwrap().local_addr().unwrap();
     let plain = ChitchatConfig {
@@ -205,7 +205,7 @@ async fn a_rogue_without_the_key_appears_nowhere() {
     };
     let said = ["name", "rpc", "admin", "region", "zone", "version"].map(|key| (key.into(), "rogue".into()));
     let rogue = spawn_chitchat(plain, said.into(), &UdpTransport).await.unwrap();
-    // The same program with a key of its own: another cluster, or a guess.
+    // A Tollgate node with a different key: another cluster, or a guessed key.
     let mut other = config(2, &[nodes[0].address(), nodes[1].address()]);
     other.keys = Keyring::of(key(2));
     let other = start(other).await.unwrap();
@@ -237,7 +237,7 @@ async fn keys_are_exchanged_without_a_gap() {
     for (step, ring) in steps.into_iter().enumerate() {
         for rotated in &nodes {
             rotated.rotate(ring.clone());
-            // What each node says with this mixture of keys is heard by each other one.
+            // With this mix of keys, every node still receives every other node's updates.
             applied += 1;
             for (node, id) in nodes.iter().zip(1_u64..) {
                 node.say_applied(applied * 10 + id);
@@ -247,14 +247,14 @@ async fn keys_are_exchanged_without_a_gap() {
                     assert!(view.keys().eq(&[1, 2, 3]), "nobody goes missing: step {step}, {view:?}");
                     view.iter().all(|(id, peer)| peer.applied == applied * 10 + id)
                 };
-                until("what is said meanwhile", &mut node.peers(), heard).await;
+                until("updates during the rotation", &mut node.peers(), heard).await;
             }
         }
     }
     for node in &nodes {
         assert_eq!(count(node, Dropped::UnknownKey), 0, "no datagram was lost on the way");
     }
-    // Who comes with the new key is let in; who comes with the old one is not.
+    // A new node is accepted with the new key, but not with the old one.
     let mut late = config(4, &[nodes[0].address()]);
     late.keys = Keyring::of(key(1));
     let late = start(late).await.unwrap();
@@ -294,8 +294,8 @@ async fn junk_does_no_harm() {
         until("news after junk", &mut node.unhealthy(), |all| all.contains_key("eu/openai")).await;
     }
     nodes[2].say_applied(7);
-    until("what others say", &mut nodes[0].peers(), |view| view[&3].applied == 7).await;
-    assert_eq!(fewest.load(Ordering::Relaxed), 3, "nobody was taken for dead meanwhile");
+    until("updates from other nodes", &mut nodes[0].peers(), |view| view[&3].applied == 7).await;
+    assert_eq!(fewest.load(Ordering::Relaxed), 3, "no node was considered dead");
 }
 
 #[tokio::test]

@@ -1,5 +1,5 @@
-//! The membership's controller with real Rafts under it, in one process: it makes voters, replaces one that is lost, and removes who was
-//! forgotten.
+//! Runs the membership controller against real Raft instances in one process. It promotes voters, replaces a lost
+//! voter, and removes forgotten nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -30,10 +30,10 @@ use tollgate_cluster::snapshots::{Shelf, SnapshotFile};
 
 type Node = Raft<Types, StateMachine>;
 
-/// A failure ends here.
+/// Keeps a failing test from hanging.
 const BOUND: Duration = Duration::from_secs(30);
 
-/// All nodes that run; who is not in it cannot be reached.
+/// The running nodes. Any other node is unreachable.
 #[derive(Clone, Default)]
 struct Nodes(Arc<Mutex<BTreeMap<NodeId, Node>>>);
 
@@ -59,7 +59,7 @@ impl Nodes {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(&id)
     }
 
-    /// Who gossip would say is there.
+    /// Returns the view that gossip would report.
     fn view(&self) -> View {
         let peer = |_| Peer {
             about: About::default(),
@@ -128,7 +128,7 @@ impl RaftNetworkV2<Types> for Way {
     }
 }
 
-/// What a node needs beside its Raft.
+/// Resources that must live as long as a node's Raft instance.
 struct Kept {
     _writer: WriterThread,
     _folder: TempDir,
@@ -157,7 +157,7 @@ fn member(region: &str) -> Member {
     Member { region: region.to_owned(), ..Member::default() }
 }
 
-/// The controller of every node; only a leader's one does something.
+/// The controllers of all nodes. Only the leader's controller acts.
 struct Controllers {
     nodes: Nodes,
     histories: BTreeMap<NodeId, History>,
@@ -178,7 +178,7 @@ impl Controllers {
         }
     }
 
-    /// One look of all of them.
+    /// Runs each controller once.
     async fn look(&mut self) {
         let patience = Patience {
             ready: Duration::from_millis(100),
@@ -210,7 +210,7 @@ impl Controllers {
         }
     }
 
-    /// Looks on until a leader has this membership.
+    /// Runs the controllers until a leader has this membership.
     async fn until(&mut self, voters: &[NodeId], all: &[NodeId]) {
         let end = Instant::now() + BOUND;
         while !self.has(voters, all) {
@@ -245,7 +245,7 @@ async fn voters_come_are_replaced_and_go() {
     first.initialize(BTreeMap::from([(1, member("eu"))])).await.unwrap();
     first.wait(Some(BOUND)).current_leader(1, "alone, it leads").await.unwrap();
     for (id, region) in [(2, "eu"), (3, "us"), (4, "ap")] {
-        // A leader that did not hear of itself for a moment refuses, and takes it a moment later.
+        // A leader whose lease has briefly expired refuses the change, and accepts it shortly after.
         while first.add_learner(id, member(region), false).await.is_err() {
             tokio::task::yield_now().await;
         }
@@ -256,7 +256,7 @@ async fn voters_come_are_replaced_and_go() {
     let odd = |step: &Step| matches!(step, Step::Vote(voters) if voters.len() == 3);
     assert!(controllers.done.iter().all(odd), "a region each, and never two voters: {:?}", controllers.done);
 
-    // A change for a membership that is not the last one.
+    // A change that is based on an outdated membership.
     let stale = Change { on: Revision { term: 1, index: 1 }, step: Step::Remove(2) };
     assert!(matches!(carry_out(&first, &stale).await, Err(Undone::Superseded(_))));
     assert!(controllers.has(&[1, 3, 4], &[1, 2, 3, 4]), "it changed nothing");
@@ -267,7 +267,7 @@ async fn voters_come_are_replaced_and_go() {
     controllers.leaving.insert(4);
     controllers.until(&[1, 2, 3], &[1, 2, 3]).await;
 
-    // The leader is told to leave: it hands over, and the next one lets it go.
+    // The leader is asked to leave: it transfers leadership, and the new leader removes it.
     controllers.leaving.insert(1);
     controllers.until(&[2, 3], &[2, 3]).await;
     assert_ne!(controllers.leader(), 1);

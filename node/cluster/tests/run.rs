@@ -1,4 +1,4 @@
-//! Nodes as the program starts them: on disks, found by gossip, kept by the controller.
+//! Tests of complete nodes as the program starts them, with disks, gossip and the membership controller.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -59,7 +59,7 @@ async fn write(node: &Node) {
     assert!(matches!(written.applied, Applied::Quota(_)), "{written:?}");
 }
 
-/// Stops it, and lets its folder go.
+/// Stops the node and releases its data folder.
 async fn stop(node: Node) {
     node.stop().await;
 }
@@ -70,14 +70,14 @@ async fn three_nodes_become_one_cluster_and_outlive_moves_and_stops() {
     let first = Node::start(settings(folders[0].path(), "first", None)).await.unwrap();
     assert_eq!((first.id(), voters(&first)), (1, vec![1]));
     let second = joined(folders[1].path(), "second", &first).await;
-    // By the second one's door, which has to hear of its cluster first.
+    // Join through the second node, which must first catch up with the cluster.
     let third = joined(folders[2].path(), "third", second_with_token(&second, &first)).await;
     let ids = [second.id(), third.id()];
     until("three voters", || (voters(&first).len() == 3).then_some(())).await;
     assert!(ids.iter().all(|id| voters(&third).contains(id) || !voters(&third).is_empty()));
     write(&third).await;
 
-    // A planned stop hands over: another one leads at once.
+    // A graceful stop transfers leadership, so another node becomes the leader immediately.
     until("the first one leads", || first.leads().then_some(())).await;
     stop(first).await;
     let leader =
@@ -85,7 +85,7 @@ async fn three_nodes_become_one_cluster_and_outlive_moves_and_stops() {
     assert_ne!(leader.await, 1);
     write(&second).await;
 
-    // All stop, and come back elsewhere: nobody knows an address of the others but by gossip.
+    // All nodes stop and restart at new addresses, which they can learn only through gossip.
     let door = second.member().address.clone();
     stop(second).await;
     stop(third).await;
@@ -109,7 +109,7 @@ async fn three_nodes_become_one_cluster_and_outlive_moves_and_stops() {
     }
 }
 
-/// The token is the cluster's, whoever's door it is shown at.
+/// Copies the join token to `second`. The token is valid at any node of the cluster.
 fn second_with_token<'n>(second: &'n Node, first: &Node) -> &'n Node {
     let token = first.home().token().unwrap().unwrap();
     second.home().keep_token(&token).unwrap();
@@ -148,9 +148,9 @@ async fn what_a_leader_proposes_is_done_in_its_term_or_never() {
     let next = until("another one leads", || nodes[1..].iter().find(|node| node.leads_in().is_some())).await;
     let error = first.forward().write_as_leader(tick(), old, SOON).await.unwrap_err();
     assert!(error.is_certain(), "nobody else is asked: {error}");
-    // It leads anew, and what it began before is over all the same.
+    // The first node becomes the leader again, but writes for its earlier term still fail.
     next.raft().trigger().transfer_leader(first.id()).await.unwrap();
-    // An election may be followed by another one at once.
+    // Another election may follow immediately.
     let deadline = Instant::now() + SOON;
     loop {
         let new = until("the first one leads again", || first.leads_in()).await;

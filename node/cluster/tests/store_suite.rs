@@ -1,5 +1,5 @@
-//! openraft's own suite of what a store must do, with our state machine and its snapshots on a disk. The log is the one in
-//! memory; `log_suite.rs` has the other.
+//! Runs openraft's storage suite with the real state machine and on-disk snapshots. It uses the in-memory log;
+//! `log/suite.rs` covers the on-disk log.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Nodes found a cluster, join it, elect, commit, and lose each other, over real connections.
+//! Bootstrap, join, elections, commits and node failures, over real connections.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -11,12 +11,12 @@ use tollgate_cluster::state::{Applied, Proposal};
 use tollgate_cluster::transport::{CallError, Refusal};
 use tollgate_ratelimit::time::Timestamp;
 
-/// Three voters: two join, each at another node, and the leader takes them in.
+/// Starts three voters. The second and the third node join through different nodes.
 async fn three() -> [Node; 3] {
     let (one, token) = found().await;
     let two = join_at(&one, &token).await;
     one.raft.add_learner(two.id, two.member.clone(), true).await.unwrap();
-    // A follower lets the third one in: it knows the authority by the log, and asks the leader for an id.
+    // A follower admits the third node: it has the CA from the log, and gets the id from the leader.
     two.forward.catch_up(SOON).await.unwrap();
     let three = join_at(&two, &token).await;
     one.raft.add_learner(three.id, three.member.clone(), true).await.unwrap();
@@ -26,7 +26,7 @@ async fn three() -> [Node; 3] {
     [one, two, three]
 }
 
-/// An entry that counts nodes up by one.
+/// Returns a proposal that registers one more node.
 fn registration(request: u8) -> Proposal {
     let address = format!("127.0.0.1:{request}");
     let member = Member { name: address.clone(), address, ..Member::default() };
@@ -55,7 +55,7 @@ async fn what_one_node_writes_all_nodes_read() {
             assert_eq!(reader.names(), before + 1, "node {} read an old state", reader.id);
         }
     }
-    // Asked twice, the same answer.
+    // A repeated request gets the same node id.
     let again = nodes[2].forward.write(registration(100), SOON).await.unwrap();
     assert!(matches!(again.applied, Applied::Registered { node } if node < again.index));
 }
@@ -68,8 +68,8 @@ async fn a_leader_is_lost_and_another_one_serves() {
     nodes[at].kill().await;
     let began = Instant::now();
     let left: Vec<_> = nodes.iter().filter(|node| node.id != lost).collect();
-    // Whoever is asked finds the new leader, or becomes it. A connection that breaks does not say whether it was written;
-    // a registration may be said again.
+    // Each node finds the new leader or becomes it. After a broken connection the outcome is unknown, but a
+    // registration is idempotent and can be retried.
     for (request, node) in (120..).zip(&left) {
         let written = node.forward.write_again(registration(request), SOON).await.unwrap();
         assert!(matches!(written.applied, Applied::Registered { .. }), "{written:?}");
@@ -86,7 +86,7 @@ async fn without_a_majority_everybody_is_told_in_time() {
     let mut nodes = three().await;
     let leader = leader_among(&nodes, |_| true).await;
     let (mut leading, mut others): (Vec<_>, Vec<_>) = nodes.iter_mut().partition(|node| node.id == leader);
-    // The leader is left, with nobody to lead.
+    // Only the leader remains.
     for node in &mut others {
         node.kill().await;
     }

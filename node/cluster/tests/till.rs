@@ -1,5 +1,5 @@
-//! What requests spend over three nodes: a strict budget is never exceeded, the ledger has every request once, and the loss of
-//! a leader is not noticed by those who hold leases.
+//! Spending across three nodes: a strict budget is never exceeded, the ledger records each request exactly once, and a
+//! leader failover does not affect nodes that hold leases.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,7 +26,8 @@ fn allotment(wallet: &NodeWallet, member: &Member, name: &str) -> Arc<Allotment>
     wallet.allotment(&BucketName { budget: id, key: Key::default() }, &terms).unwrap()
 }
 
-/// Spends `each` until the budget is spent. How much that was, and how often the cluster was not in reach.
+/// Makes reservations of `each` until the budget is exhausted. Returns the amount spent and how often the cluster was
+/// unreachable.
 async fn spend(wallet: NodeWallet, allotment: Arc<Allotment>, each: u64) -> (u64, u64) {
     let (mut spent, mut unreachable) = (0, 0);
     loop {
@@ -78,7 +79,7 @@ async fn three_nodes_spend_a_strict_budget_to_its_end_and_never_more() {
     assert!((19_900..=20_000).contains(&spent), "{spent}");
     until("the ledger has all of it", || (told(&members[0]) == spent).then_some(())).await;
     for member in &members {
-        assert!(member.wallet.drain(SOON).await, "all was told");
+        assert!(member.wallet.drain(SOON).await, "all usage was reported");
     }
     for member in members {
         member.node.stop().await;
@@ -112,10 +113,10 @@ async fn a_leader_that_goes_is_not_noticed_by_who_holds_a_lease() {
             spent.insert(at, task.await.unwrap());
         }
     }
-    assert!(stopped.await.unwrap(), "its wallet told everything before it went");
+    assert!(stopped.await.unwrap(), "the leader's wallet reported all usage before it stopped");
     let here: u64 = spent.values().map(|(spent, _)| spent).sum();
     assert!(here <= 50_000);
-    // Rows are told within a second; what buckets say is told with the leases.
+    // Rows are reported within a second. Bucket totals are reported with the leases.
     let in_buckets = |member: &Member| {
         member.node.replica().look(|state| state.quota().buckets().map(|bucket| bucket.spent).sum::<u64>())
     };
@@ -124,7 +125,7 @@ async fn a_leader_that_goes_is_not_noticed_by_who_holds_a_lease() {
         assert!((49_900..=50_000).contains(&told(member)), "{}", told(member));
     }
     for member in &members {
-        assert!(member.wallet.drain(SOON).await, "all was told");
+        assert!(member.wallet.drain(SOON).await, "all usage was reported");
     }
     for member in members {
         member.node.stop().await;
@@ -165,8 +166,8 @@ async fn a_run_that_ended_suddenly_is_told_by_the_next() {
     member.node.stop().await;
 }
 
-/// The ledger closes a session whose process lives, as an operator's word about the wrong node does: it goes on under another
-/// one, and every request is in the rows once.
+/// The ledger closes the session of a running process, as happens when an operator names the wrong node. The process
+/// continues under a new session, and each request is recorded exactly once.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_session_that_is_lost_is_followed_by_another() {
     let member = cluster(1).await.remove(0);
@@ -198,7 +199,7 @@ async fn a_session_that_is_lost_is_followed_by_another() {
     until("another session", || (!sessions().is_empty() && !sessions().contains(&lost)).then_some(())).await;
     spend(5).await;
     until("all rows", || (told(&member) == 40 + 7 + 5).then_some(())).await;
-    assert!(member.wallet.drain(SOON).await, "all was told");
+    assert!(member.wallet.drain(SOON).await, "all usage was reported");
     assert_eq!(told(&member), 52, "each once");
     member.node.stop().await;
 }

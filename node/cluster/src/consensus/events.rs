@@ -1,4 +1,4 @@
-//! What happens in the store, for those who follow it.
+//! Publishes changes of the replicated state to subscribers on this node.
 
 use std::sync::Arc;
 
@@ -8,44 +8,44 @@ use tollgate_ratelimit::ledger::outcome::Nudge;
 use crate::raft::state_machine::Event;
 use crate::state::Part;
 
-/// So many nudges are kept for who is slow. They are hints: those that are lost cost time, never correctness.
+/// Notifications buffered for a slow subscriber. They are hints: losing one causes a delay, never an incorrect result.
 const MOST_NUDGES: usize = 1_024;
 
-/// Follows the store of this node.
+/// Publishes state changes and lease notifications. Clones share the channels.
 #[derive(Clone, Debug)]
 pub struct Events {
     changes: watch::Sender<Changes>,
     nudges: broadcast::Sender<Arc<[Nudge]>>,
 }
 
-/// How often each part was changed.
+/// The number of changes to each part of the state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Changes {
-    /// What the cluster is.
+    /// Changes to the cluster settings.
     pub cluster: u64,
-    /// Who belongs to it.
+    /// Changes to the registered nodes.
     pub nodes: u64,
-    /// What operators wrote.
+    /// Changes to the configuration resources.
     pub resources: u64,
 }
 
 impl Events {
-    /// Nothing happened yet.
+    /// Creates the channels, with all counters at zero.
     pub fn new() -> Self {
         Self { changes: watch::Sender::default(), nudges: broadcast::Sender::new(MOST_NUDGES) }
     }
 
-    /// Of what is different.
+    /// Subscribes to the change counters.
     pub fn changes(&self) -> watch::Receiver<Changes> {
         self.changes.subscribe()
     }
 
-    /// Hints to wallets. Every node hears of all.
+    /// Subscribes to lease notifications. Every node receives the notifications for all wallets.
     pub fn nudges(&self) -> broadcast::Receiver<Arc<[Nudge]>> {
         self.nudges.subscribe()
     }
 
-    /// Passes on what the state machine tells.
+    /// Publishes an event of the state machine.
     pub fn tell(&self, event: Event) {
         match event {
             Event::Nudges(nudges) => {

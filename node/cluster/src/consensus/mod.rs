@@ -1,5 +1,5 @@
-//! One Raft group as a node has it: log, snapshots, replica, and what answers its calls. Every node has the world's, and its
-//! region's if there is one.
+//! One Raft group on this node: its log, snapshots, replica and RPC handlers. Every node runs the global group, and
+//! also its regional group if there is one.
 
 mod events;
 mod twin;
@@ -37,14 +37,14 @@ use crate::wallet::{Batcher, Directory, NodeWallet};
 
 const LOG: &str = "log";
 const SNAPSHOTS: &str = "snapshots";
-/// A planned stop waits this long for another leader.
+/// How long a graceful shutdown waits for another node to become the leader.
 const HAND_OVER: Duration = Duration::from_secs(3);
-/// Between two looks whether another one leads.
+/// Time between two checks whether the leadership transfer has completed.
 const LOOK: Duration = Duration::from_millis(20);
-/// Time between two measurements of the round trip to the voters.
+/// Time between two measurements of the round-trip time to the voters.
 const MEASURE_INTERVAL: Duration = Duration::from_millis(500);
 
-/// What a node's Raft says of itself.
+/// The metrics that openraft reports for this node.
 pub type Metrics = RaftMetrics<Types>;
 
 /// Why a Raft group did not start on this node.
@@ -53,18 +53,18 @@ pub enum ConsensusError {
     /// The log could not be opened.
     #[error("{0}")]
     Log(OpenError),
-    /// An I/O error, with the part of the data folder that it concerns.
+    /// An I/O error, with the part of the data folder in which it occurred.
     #[error("{0} in the data folder: {1}")]
     Disk(&'static str, io::Error),
     /// The data folder is a copy: the node still runs somewhere else.
     #[error(
-        "this data folder belongs to node {node}, which runs at {address}: a copy of it can't be a second node. Start \
-         this one with an empty --data folder and --join, or stop the other one first"
+        "this data folder belongs to node {node}, which is running at {address}: a copy cannot run as a second node. Start \
+         this node with an empty --data folder and --join, or stop the other node first"
     )]
     Twin {
         /// The node's id.
         node: u64,
-        /// Where the running node responds.
+        /// The address of the running node.
         address: String,
     },
     /// Any other failure, with its message.
@@ -72,7 +72,7 @@ pub enum ConsensusError {
     Failed(String),
 }
 
-/// See the file's purpose.
+/// A running Raft group and its background tasks.
 pub(crate) struct Consensus {
     pub(crate) peers: Peers,
     pub(crate) raft: Raft<Types, StateMachine>,
@@ -83,12 +83,12 @@ pub(crate) struct Consensus {
     pub(crate) abstention: Abstention,
     log: Log,
     _tasks: JoinSet<()>,
-    /// Ends last: Raft writes until it has stopped.
+    /// Must be dropped last, because Raft writes to the log until it has stopped.
     _log_thread: WriterThread,
 }
 
 impl Consensus {
-    /// Starts from what is in a folder, and adds its calls to `handlers`.
+    /// Starts the group from the data in `folder`, and registers its RPCs in `handlers`.
     pub(crate) async fn open(
         folder: &Path,
         (name, member): (NodeName, &Member),
@@ -100,7 +100,7 @@ impl Consensus {
         let abstention = engine.lost_up_to().map_or_else(Abstention::default, |index| {
             tracing::error!(
                 index,
-                "the log has lost its last entries: this node does not vote until it has them again"
+                "the Raft log lost its last entries: this node will not vote until they are replicated again"
             );
             Abstention::until(index)
         });
@@ -176,20 +176,20 @@ impl Consensus {
         self.raft.metrics().borrow_watched().current_leader == Some(self.peers.here())
     }
 
-    /// Why it has ended, if it has.
+    /// Returns the error that stopped the group, if any.
     pub(crate) fn failure(&self) -> Option<String> {
-        let of_log = self.log.failure().map(|error| format!("the log fails: {error}"));
+        let of_log = self.log.failure().map(|error| format!("the Raft log failed: {error}"));
         let ended = || self.raft.metrics().borrow_watched().running_state.clone().err();
-        of_log.or_else(|| ended().map(|why| format!("consensus has ended: {why}")))
+        of_log.or_else(|| ended().map(|why| format!("Raft has stopped: {why}")))
     }
 
     pub(crate) async fn stop(&self) {
         if let Err(error) = self.raft.shutdown().await {
-            tracing::error!("Raft did not stop: {error}");
+            tracing::error!("cannot shut down Raft: {error}");
         }
     }
 
-    /// Hands leadership to the voter that has most of the log.
+    /// If this node is the leader, transfers leadership to the voter with the most up-to-date log.
     pub(crate) async fn hand_over(&self) {
         let metrics = self.metrics();
         if metrics.current_leader != Some(self.peers.here()) {
@@ -204,7 +204,7 @@ impl Consensus {
             return;
         };
         if let Err(error) = self.raft.trigger().transfer_leader(*successor).await {
-            tracing::warn!("leadership could not be handed over: {error}");
+            tracing::warn!("cannot transfer leadership: {error}");
             return;
         }
         let deadline = Instant::now() + HAND_OVER;
@@ -214,7 +214,7 @@ impl Consensus {
     }
 }
 
-/// Measures how far the voters are: a few calls a node, however many nodes there are.
+/// Measures the round-trip time to the voters only, so the cost per node does not grow with the cluster.
 async fn measure(raft: Raft<Types, StateMachine>, peers: Peers) {
     loop {
         let members = Arc::clone(&raft.metrics().borrow_watched().membership_config);
@@ -226,7 +226,8 @@ async fn measure(raft: Raft<Types, StateMachine>, peers: Peers) {
     }
 }
 
-/// The log is made first: without snapshots beside it, no log means that the node never ran.
+/// Opens the log, or creates it on the first start. The log is created before the snapshot folder, so a missing log is
+/// an error if that folder exists.
 fn open_log(data: &Path, name: NodeName) -> Result<SledEngine, OpenError> {
     let owner = Owner { cluster: u128::from_be_bytes(name.cluster.bytes()), node: name.node };
     if data.join(SNAPSHOTS).exists() || data.join(LOG).exists() {
@@ -246,7 +247,7 @@ fn open_machine(shelf: &Shelf, events: &Events) -> Result<StateMachine, Consensu
     let (machine, damaged) =
         StateMachine::open(shelf.clone(), setup).map_err(|error| ConsensusError::Disk("snapshots", error))?;
     for one in damaged {
-        tracing::error!("a snapshot was damaged and set aside ({:?}); an older one is used", one);
+        tracing::error!("a corrupt snapshot was set aside ({:?}); using an older one", one);
     }
     Ok(machine)
 }

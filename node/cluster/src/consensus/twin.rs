@@ -1,5 +1,5 @@
-//! A data folder that was copied while its node runs. Two nodes of one identity would vote twice and both be followed in turns, so
-//! the later one doesn't start.
+//! Detects a data folder that was copied from a running node. Two nodes with the same identity could vote twice and
+//! would alternate in receiving the log, so the second node refuses to start.
 
 use std::time::Duration;
 
@@ -11,10 +11,11 @@ use crate::raft::state_machine::StateMachine;
 use crate::raft::types::{Member, Types};
 use crate::transport::{CallError, Lane, Method, Peers, Refusal, Target};
 
-/// Who runs answers by then; who moved after a crash is not kept waiting for long.
+/// Long enough for a running node to respond, and short enough not to delay a node that moved after a crash.
 const ANSWER: Duration = Duration::from_secs(1);
 
-/// Where this node was, if it still answers from there. Asks nobody unless the address has changed.
+/// Returns this node's previous address if a node with the same identity responds there. Sends no request unless the
+/// address has changed.
 pub(super) async fn elsewhere(
     peers: &Peers,
     present: &Member,
@@ -31,7 +32,8 @@ pub(super) async fn elsewhere(
     let target = Target { node: here, address: before.address.clone(), lane: Lane::Control };
     let answer = peers.call(&target, Method::Inquire, Bytes::new(), ANSWER).await;
     peers.forget(here);
-    // Whoever refuses has shown the certificate of this very node, unless it says that it is another one.
+    // A node that refuses the call has presented this node's certificate, unless the refusal says that it is another
+    // node.
     let runs = match answer {
         Ok(_) => true,
         Err(CallError::Refused(refusal)) => {

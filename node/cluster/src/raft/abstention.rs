@@ -1,5 +1,7 @@
-//! A node whose log lost its end has acknowledged entries that it no longer has. With its vote, a candidate without them could win.
-//! So it neither votes nor stands until a leader has brought its log as far again.
+//! Keeps a node out of elections after its log lost its last entries.
+//!
+//! The node has acknowledged entries that it no longer has, so its vote could elect a candidate that lacks them. It
+//! neither votes nor becomes a candidate until a leader has replicated the log up to the lost index.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -10,27 +12,27 @@ use openraft::storage::RaftStateMachine;
 
 use super::types::Kind;
 
-/// See the file's purpose. Clones are the same.
+/// The log index that this node must reach before it takes part in elections. Clones share the value.
 #[derive(Clone, Debug, Default)]
 pub struct Abstention(Arc<AtomicU64>);
 
 impl Abstention {
-    /// Until the log has this index.
+    /// Abstains until the log reaches `index`.
     pub fn until(index: u64) -> Self {
         Self(Arc::new(AtomicU64::new(index)))
     }
 
-    /// How many entries are still missing, if any are.
+    /// Returns the number of entries that are still missing, or `None` if the node may vote.
     pub fn lacks<C: Kind, M: RaftStateMachine<C>>(&self, raft: &Raft<C, M>) -> Option<u64> {
         let last = raft.metrics().borrow_watched().last_log_index.unwrap_or(0);
         let missing = self.0.load(Ordering::Relaxed).saturating_sub(last);
         if missing == 0 {
-            self.end(); // A later truncation is no loss.
+            self.end(); // A later truncation by a leader is not data loss.
         }
         (missing > 0).then_some(missing)
     }
 
-    /// What is missing is given up.
+    /// Stops abstaining, even if entries are still missing.
     pub fn end(&self) {
         self.0.store(0, Ordering::Relaxed);
     }

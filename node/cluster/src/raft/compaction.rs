@@ -1,6 +1,8 @@
-//! When a snapshot is written and the log is cut. A snapshot is due once the log has grown by as much as the last one took, so large
-//! states are written seldom and never cost the disk more than the log does. The log is kept from the snapshot before the last:
-//! that one can stand in for a damaged one, and a follower that was away for a moment needs neither.
+//! Decides when to write a snapshot and purge the log.
+//!
+//! A snapshot is due once the log has grown by the size of the last snapshot, so snapshots never cause more disk writes
+//! than the log does. The log is retained from the second-newest snapshot: that snapshot can replace a corrupt newest
+//! one, and a follower that was briefly offline needs no snapshot.
 
 use std::time::Duration;
 
@@ -14,14 +16,15 @@ use crate::engine::log::Log;
 use crate::snapshots::Shelf;
 
 const LOOK: Duration = Duration::from_secs(2);
-/// What an entry takes beside its body. It is all that counts of those from before this start.
+/// The overhead of an entry in addition to its body. Entries written before this process started count only this much.
 const ENTRY_BYTES: u64 = 128;
-/// A small state is written after so much of the log, …
+/// The minimum log growth that triggers a snapshot on a busy node.
 const BUSY_BYTES: u64 = 4 << 20;
-/// … or after so much and so long: a quiet node's memory and folder are level within minutes.
+/// The minimum log growth and snapshot age that trigger a snapshot on a quiet node, so that its memory and disk usage
+/// stabilize within minutes.
 const QUIET: (u64, Duration) = (64 << 10, Duration::from_mins(1));
 
-/// Goes on until Raft ends.
+/// Runs until Raft stops.
 pub(crate) async fn keep(raft: Raft<Types, StateMachine>, log: Log, shelf: Shelf) {
     let (mut newest, mut size) = (None, 0);
     let (mut since, mut appended) = (Instant::now(), 0);
@@ -48,7 +51,8 @@ pub(crate) async fn keep(raft: Raft<Types, StateMachine>, log: Log, shelf: Shelf
     }
 }
 
-/// The log has `grown` by so many bytes `since` the last snapshot, which has this `size`.
+/// Whether a snapshot is due. `grown_bytes` is the log growth since the last snapshot, which has the given `size` and
+/// `age`.
 fn is_due(grown: u64, size: u64, since: Duration) -> bool {
     grown >= size.max(if since >= QUIET.1 { QUIET.0 } else { BUSY_BYTES })
 }

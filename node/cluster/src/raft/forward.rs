@@ -1,4 +1,4 @@
-//! Proposals and reads from any node: what only the leader can do is asked of it.
+//! Forwards proposals and linearizable reads from any node to the leader.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -22,35 +22,36 @@ use crate::transport::envelope::{pack, unpack};
 use crate::transport::refusal::Leader;
 use crate::transport::{CallError, Handlers, Lane, Method, Peers, Refusal, Target};
 
-/// Between two questions who the leader is. An election takes longer.
+/// Delay between two attempts to find the leader. Shorter than an election.
 const PAUSE: Duration = Duration::from_millis(20);
-/// Of the questions that find no leader, each so-manieth goes to another member: it knows the leader where this node's address
-/// is new and nobody has heard of it.
+/// After this many failed attempts, one goes to another member. That member knows the leader even if this node has a
+/// new address and therefore receives no heartbeats.
 const ELSEWHERE: usize = 8;
-/// A leader that does not answer by then is asked again, or another one is: a cluster that works is quicker by far.
+/// Base timeout of one attempt of an idempotent request. A healthy cluster responds much faster.
 const TURN: Duration = Duration::from_secs(2);
-/// And so many round trips: a connection, the question, a majority.
+/// Round trips added to `ATTEMPT_TIMEOUT`, for connecting, sending the request and reaching a quorum.
 const TURN_TRIPS: u32 = 5;
 
-/// Does what only the leader can do, wherever it is.
+/// Runs writes and linearizable reads on the leader, whether that is this node or another.
 #[derive(Clone)]
 pub struct Forward {
     raft: Raft<Types, StateMachine>,
     peers: Peers,
-    /// Who says that it leads, and in which term: most nodes of a region are no members of its group, and hear no heartbeats.
+    /// The term and leader reported by gossip. Most nodes of a region are not members of its group and receive no
+    /// heartbeats.
     rumour: Arc<Mutex<Option<(u64, Leader)>>>,
 }
 
-/// What became of a proposal.
+/// The result of an applied proposal.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Written {
-    /// Its place in the log.
+    /// The log index of the entry.
     pub index: u64,
-    /// What the state machine said.
+    /// The state machine's response.
     pub applied: Applied,
 }
 
-/// Answers what other nodes forward.
+/// Registers the handlers for requests that other nodes forward.
 pub fn serve(handlers: &mut Handlers, raft: &Raft<Types, StateMachine>) {
     let write_here = raft.clone();
     handlers.once(Method::Write, move |_caller, message| {
@@ -68,17 +69,17 @@ pub fn serve(handlers: &mut Handlers, raft: &Raft<Types, StateMachine>) {
 }
 
 impl Forward {
-    /// From this node, over these connections.
+    /// Creates a forwarder that reaches a remote leader through `peers`.
     pub fn new(raft: Raft<Types, StateMachine>, peers: Peers) -> Self {
         Self { raft, peers, rumour: Arc::default() }
     }
 
-    /// Takes what gossip says of the leader.
+    /// Stores the term and leader reported by gossip.
     pub(crate) fn hear_of(&self, leader: Option<(u64, Leader)>) {
         *self.rumour.lock().unwrap_or_else(PoisonError::into_inner) = leader;
     }
 
-    /// The leader as this node knows it.
+    /// Returns the leader known to Raft, or the one reported by gossip if Raft knows none or has an older term.
     pub(crate) fn known_leader(&self) -> Option<Leader> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -90,25 +91,25 @@ impl Forward {
         newer.map(|(_, leader)| leader.clone()).or(own)
     }
 
-    /// Whether this is a region's group, and the node takes no part in it any more.
+    /// Whether this is a regional group whose Raft has stopped on this node.
     pub(crate) fn is_over(&self) -> bool {
         self.peers.group().is_some() && self.raft.metrics().borrow_watched().running_state.is_err()
     }
 
-    /// Proposes, and waits until it is applied on the leader. While it is certain that nothing was done, it goes on looking
-    /// for a leader until the time is over; where that is not certain, the caller decides ([`CallError::is_certain`]).
+    /// Submits a proposal and waits until the leader has applied it. Retries until the timeout, but only after errors
+    /// that guarantee that it was not applied. Other errors are returned; see `CallError::is_definite_failure`.
     pub async fn write(&self, proposal: Proposal, within: Duration) -> Result<Written, CallError> {
         self.write_as(proposal, Repeat::IfNotDone, within).await
     }
 
-    /// The same for a proposal that does no more when it is applied twice: it is also proposed again where it is not certain
-    /// that nothing was done, so that the loss of a leader is not noticed.
+    /// Like [`Self::write`], for an idempotent proposal. Also retries when the outcome is unknown, which hides a leader
+    /// failover from the caller.
     pub async fn write_again(&self, proposal: Proposal, within: Duration) -> Result<Written, CallError> {
         self.write_as(proposal, Repeat::Always, within).await
     }
 
-    /// Proposes as the leader of `term` or not at all: if this node does not lead any more, or leads anew, nothing is done.
-    /// What was proposed before a new leader began is done before it begins, or never.
+    /// Submits a proposal only if this node is still the leader of `term`. The proposal is applied before any entry of
+    /// a later leader, or never.
     pub async fn write_as_leader(
         &self,
         proposal: Proposal,
@@ -139,7 +140,7 @@ impl Forward {
         }
     }
 
-    /// Returns once this node's state has everything that was written anywhere before the call.
+    /// Waits until this node has applied every write that completed before the call, on any node.
     pub async fn catch_up(&self, within: Duration) -> Result<(), CallError> {
         if planted(Planted::StaleRead) {
             return Ok(());
@@ -156,7 +157,7 @@ impl Forward {
                 Err(error) => self.go_on(&mut search, error).await?,
             }
         };
-        // That nothing is applied is only where the waiting begins.
+        // `None` (nothing applied) is only the initial value: the linearizer waits for the actual applied index.
         let linearizer = Linearizer::new(self.peers.here(), position, None);
         match linearizer.try_await_ready(&self.raft, Some(search.left())).await.map_err(Refusal::failed)? {
             Ok(_state) => Ok(()),
@@ -181,7 +182,8 @@ impl Forward {
         Search { leader: self.leader(), repeat, turn, began, deadline: began + within, failures: 0 }
     }
 
-    /// Looks for the leader again after a failure that may pass.
+    /// After a retryable error, waits briefly and selects the node to try next. Returns the error if it is permanent or
+    /// the deadline has passed.
     async fn go_on(&self, search: &mut Search, error: CallError) -> Result<(), CallError> {
         let again = match search.repeat {
             Repeat::IfNotDone => may_pass(&error),
@@ -211,7 +213,7 @@ impl Forward {
         Ok(())
     }
 
-    /// Another member, each in its turn.
+    /// Selects another member in round-robin order.
     fn somebody(&self, turn: usize) -> Place {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -223,7 +225,7 @@ impl Forward {
 
     fn leader(&self) -> Place {
         if self.raft.metrics().borrow_watched().running_state.is_err() {
-            return Place::Unknown; // What it knew last may be that it leads itself. Others are asked.
+            return Place::Unknown; // A stopped Raft may still report itself as the leader. Ask other nodes.
         }
         self.known_leader().map_or(Place::Unknown, |Leader { node, member }| self.place(node, member))
     }
@@ -236,14 +238,13 @@ impl Forward {
     }
 }
 
-/// Where the leader is.
 enum Place {
     Here,
     There(Target),
     Unknown,
 }
 
-/// What is done again.
+/// Which failed attempts are retried.
 #[derive(Clone, Copy)]
 enum Repeat {
     IfNotDone,
@@ -260,7 +261,7 @@ struct Search {
 }
 
 impl Search {
-    /// The last one that was asked had less time than the caller waited.
+    /// Makes a timeout error report the caller's total wait instead of the timeout of the last attempt.
     fn told(&self, error: CallError) -> CallError {
         match error {
             CallError::TimedOut { .. } => CallError::TimedOut { within: in_ms(self.began.elapsed()) },
@@ -275,7 +276,7 @@ impl Search {
         self.deadline.saturating_duration_since(Instant::now())
     }
 
-    /// How long one leader is waited for.
+    /// The timeout of the next attempt.
     fn turn(&self) -> Duration {
         match self.repeat {
             Repeat::IfNotDone => self.left(),
@@ -284,12 +285,12 @@ impl Search {
     }
 }
 
-/// As people read it.
+/// Truncates to whole milliseconds, for display.
 fn in_ms(time: Duration) -> Duration {
     Duration::from_millis(u64::try_from(time.as_millis()).unwrap_or(u64::MAX))
 }
 
-/// Whether it is certain that nothing was done, and another leader may be found soon.
+/// Whether the request was definitely not applied and a leader may be available soon.
 fn may_pass(error: &CallError) -> bool {
     match error {
         CallError::Unreachable { .. } => true,
@@ -300,7 +301,7 @@ fn may_pass(error: &CallError) -> bool {
     }
 }
 
-/// Raft here waits for a majority as long as it takes.
+/// Adds a timeout to a call to the local Raft, which would otherwise wait for a quorum indefinitely.
 async fn in_time<T>(
     within: Duration,
     answer: impl Future<Output = Result<T, Refusal>>,
@@ -337,12 +338,12 @@ fn written(
         Err(RaftError::APIError(
             error @ (ClientWriteError::ChangeMembershipError(_) | ClientWriteError::PreconditionFailed(_)),
         )) => Err(Refusal::failed(error)),
-        // It may have been written before Raft stopped.
+        // The entry may have been written before Raft stopped.
         Err(RaftError::Fatal(error)) => Err(Refusal::OutcomeUnknown { why: error.to_string() }),
     }
 }
 
-/// The leader's clock counts, not that of who asks.
+/// Replaces the proposer's timestamp with the leader's.
 fn stamped(mut proposal: Proposal) -> Proposal {
     match &mut proposal {
         Proposal::Quota { at, .. } => *at = stamp(),

@@ -1,8 +1,8 @@
-//! openraft's log storage over our log: entries and ids become bytes, and nothing else happens here.
+//! Implements openraft's log storage on top of the log engine. This layer only serializes entries and ids.
 //!
-//! `append` returns once its entries can be read and reports when they are durable; a vote is durable before it counts. The
-//! committed id rides with the next group: after a crash it may be a little old, never ahead of the log, and what it lacks
-//! is committed again by the next leader.
+//! `append` returns once the entries are readable, and its callback reports when they are durable. A vote is durable
+//! before `save_vote` returns. The committed id is written with the next group commit: after a crash it may be stale
+//! but is never ahead of the log, and the next leader commits the remaining entries again.
 
 use std::fmt::Debug;
 use std::io;
@@ -19,10 +19,10 @@ use serde::de::DeserializeOwned;
 use crate::engine::log::Log;
 use crate::engine::{Record, Slot};
 
-/// Bytes of entries in one message to a follower: below what a gRPC message may have by default, 4 MiB.
+/// Maximum size of the entries in one message to a follower. Below gRPC's default message limit of 4 MiB.
 const MOST_BYTES: usize = 2 << 20;
 
-/// The log as openraft wants it. Generic so that the simulator can use it with its own runtime; clones are the same log.
+/// The log storage for openraft. Generic so that the simulator can use its own runtime. Clones share the log.
 pub struct LogStore<C> {
     log: Log,
     types: PhantomData<fn() -> C>,
@@ -41,11 +41,11 @@ where
     VoteOf<C>: Serialize + DeserializeOwned,
     LogIdOf<C>: Serialize + DeserializeOwned,
 {
-    /// Over a log that was just opened. Ends what a crash interrupted, and refuses a log that holds less than was committed.
+    /// Wraps a newly opened log and completes a purge that a crash interrupted. Fails if committed entries are missing.
     pub async fn open(log: Log) -> io::Result<Self> {
         let store = Self { log, types: PhantomData };
         if let Some(purged) = store.slot::<LogIdOf<C>>(Slot::Purged)? {
-            // The id is written before its entries go: between the two, they are still there.
+            // The purged id is written before the entries are deleted, so they may still exist after a crash.
             store.log.purge(purged.index()).await?;
         }
         let last = store.state().await?.last_log_id;
@@ -53,7 +53,7 @@ where
             Some(committed) if last.as_ref().is_none_or(|last| last.index() < committed.index()) => {
                 let found = last.map_or("none".to_owned(), |last| last.to_string());
                 Err(damage(format!(
-                    "entries up to {committed}, which is committed, were expected, the last is {found}"
+                    "expected entries up to the committed entry {committed}, but the last entry is {found}"
                 )))
             }
             Some(_) | None => Ok(store),
@@ -183,7 +183,7 @@ where
     if entry.index() == record.index {
         Ok(entry)
     } else {
-        Err(damage(format!("entry {} was expected, {} came", record.index, entry.index())))
+        Err(damage(format!("expected entry {}, found entry {}", record.index, entry.index())))
     }
 }
 

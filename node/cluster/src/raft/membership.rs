@@ -1,4 +1,4 @@
-//! The membership's controller and openraft: what a leader's metrics say, and one of its steps carried out.
+//! Connects the membership controller to openraft: reads the leader's metrics and applies membership changes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,29 +14,30 @@ use tokio::time::timeout;
 use super::types::{LogEntry, LogPosition, Member, Types};
 use crate::members::{Change, Follower, Membership, Phase, Place, Replication, Revision, Step};
 
-/// A change waits for a majority of old and new voters. The controller does not wait with it: they may have failed meanwhile.
+/// How long the controller waits for a change to commit. A change needs a quorum of both the old and the new voters,
+/// which may have failed in the meantime.
 pub const COMMIT_MOST: Duration = Duration::from_secs(10);
 
-/// Why a step was not done. The next look at the metrics tells what is to be done now.
+/// Why a membership change was not applied. The controller plans again from the next metrics.
 #[derive(Debug, thiserror::Error)]
 pub enum Undone {
-    /// Another one leads, or the membership is another one by now, or the last change is not through.
+    /// The leader or the membership has changed, or the previous change is still in progress.
     #[error("the membership was not changed: {0}")]
     Superseded(ClientWriteError<Types>),
-    /// It did not commit within [`COMMIT_MOST`]; it may yet.
-    #[error("the change of the membership did not commit within {COMMIT_MOST:?}")]
+    /// The change did not commit within `COMMIT_TIMEOUT`. It may still commit later.
+    #[error("the membership change did not commit within {COMMIT_MOST:?}")]
     NotInTime,
-    /// This node's Raft has ended.
-    #[error("Raft has ended: {0}")]
+    /// Raft has stopped on this node.
+    #[error("Raft has stopped: {0}")]
     Ended(Fatal<Types>),
 }
 
-/// What a leader knows; None on any other node.
+/// Returns the membership and the replication progress, or `None` if this node is not the leader.
 pub fn seen<M>(raft: &Raft<Types, M>) -> Option<(Membership, Replication)>
 where
     M: RaftStateMachine<Types>,
 {
-    // Copied at once: while they are borrowed, Raft's core waits (openraft#1238).
+    // Clone immediately: Raft's core blocks while the metrics are borrowed (openraft#1238).
     let metrics = raft.metrics().borrow_watched().clone();
     let (matched, answered) = (metrics.replication.as_ref()?, metrics.heartbeat.as_ref()?);
     let last = &metrics.membership_config;
@@ -59,7 +60,7 @@ where
     Some((membership, Replication { leader: metrics.id, last, followers }))
 }
 
-/// Does what the controller asks for, if the membership is still the one that it looked at.
+/// Applies a change that the controller planned, unless the membership has changed since then.
 pub async fn carry_out<M>(raft: &Raft<Types, M>, change: &Change) -> Result<(), Undone>
 where
     M: RaftStateMachine<Types>,
@@ -67,11 +68,11 @@ where
     let members = match &change.step {
         Step::Vote(voters) => ChangeMembers::ReplaceAllVoters(voters.clone()),
         Step::Remove(node) => ChangeMembers::RemoveNodes([*node].into()),
-        // It is no change of the membership: the node that is asked may refuse, and nothing is lost by asking again.
+        // Not a membership change, so no precondition: the target may refuse, and retrying is harmless.
         Step::Lead(node) => return raft.trigger().transfer_leader(*node).await.map_err(Undone::Ended),
     };
     let unchanged = Precondition::LastMembershipLogId { last_membership_log_id: Some(position(change.on)) };
-    // Who votes no more stays as a learner.
+    // `true` retains removed voters as learners.
     match timeout(COMMIT_MOST, raft.change_membership_if(members, true, [unchanged])).await {
         Ok(Ok(_done)) => Ok(()),
         Ok(Err(RaftError::APIError(why))) => Err(Undone::Superseded(why)),
@@ -80,8 +81,9 @@ where
     }
 }
 
-/// Makes this node the only voter of these members, without asking anybody: for when the majority is gone for good. The entry is
-/// put into its own log as if a leader of a much later term had sent it, so that no survivor's log is newer.
+/// Makes this node the only voter among `members`, without a quorum. Used when the quorum is permanently lost. The
+/// entry is appended to the local log as if a leader of a much later term had sent it, so that no surviving node has a
+/// newer log.
 pub async fn seize<M>(raft: &Raft<Types, M>, members: BTreeMap<u64, Member>) -> Result<(), String>
 where
     M: RaftStateMachine<Types>,
@@ -104,7 +106,7 @@ where
         leader_commit: None,
     };
     let answer = raft.append_entries(request).await.map_err(|error| error.to_string())?;
-    if answer.is_success() { Ok(()) } else { Err(format!("the log did not take it: {answer}")) }
+    if answer.is_success() { Ok(()) } else { Err(format!("the Raft log rejected the membership entry: {answer}")) }
 }
 
 fn revision(position: LogPosition) -> Revision {

@@ -1,4 +1,4 @@
-//! openraft, and nothing of it outside this folder: the types of our log, its storage, its network, how it is set up.
+//! The openraft integration: type configuration, log storage, state machine, network and settings.
 
 pub mod abstention;
 pub(crate) mod compaction;

@@ -1,10 +1,11 @@
-//! When a leader sends heartbeats, and when a voter asks for votes. Both follow the round trips that are measured.
+//! Schedules heartbeats and elections based on the measured round-trip times.
 //!
-//! A follower has one heartbeat on its way at a time, so a far one gets fewer. When the leader is silent, voters ask in turn, each
-//! with time enough to win before the next one begins: over long lines, times that are merely drawn split the vote.
+//! A follower has at most one heartbeat in flight, so a distant follower receives fewer. When the leader goes silent,
+//! the voters start elections one after another, each in a slot that is long enough to win. Purely random timeouts
+//! would split the vote on high-latency links.
 //!
 //! ```text
-//!  last heard ── lease ──┬─ first voter ── turn ──┬─ second ── turn ──┬─ … and from the first again
+//!  last heartbeat ── lease ──┬─ first voter ── slot ──┬─ second ── slot ──┬─ … then the first again
 //! ```
 
 use std::time::Duration;
@@ -20,13 +21,13 @@ use super::abstention::Abstention;
 use super::settings::LEASE_MS;
 use super::types::Kind;
 
-/// Between two heartbeats, at least.
+/// Minimum time between two heartbeats.
 const BEAT: Duration = Duration::from_millis(100);
 const LEASE: Duration = Duration::from_millis(LEASE_MS);
-/// Two disks save a vote within this time.
+/// The time allowed for the candidate and a voter to persist a vote.
 const SAVING: Duration = Duration::from_millis(150);
 
-/// Keeps the pace until Raft ends. `round_trip` tells that to the farthest voter.
+/// Triggers heartbeats and elections until Raft stops. `round_trip` returns the round-trip time to the farthest voter.
 pub async fn keep<C: Kind, M: RaftStateMachine<C>>(
     raft: Raft<C, M>,
     here: u64,
@@ -43,7 +44,7 @@ pub async fn keep<C: Kind, M: RaftStateMachine<C>>(
                 let asked = asked_at.map(|at| C::now().saturating_duration_since(at));
                 let wait = voter.wait(asked, round_trip(), luck);
                 if wait.is_zero() {
-                    // With a pre-vote, a node that comes back does not disturb those that did well without it.
+                    // Pre-vote keeps a rejoining node from disrupting a healthy cluster.
                     _ = raft.trigger().elect(voter.voters > 1).await;
                     (asked_at, luck) = (Some(C::now()), draw());
                 } else {
@@ -62,12 +63,12 @@ enum Role {
     Learner,
 }
 
-/// What a voter that does not lead knows.
+/// The election state of a voter that is not the leader.
 #[derive(Clone, Copy, Debug)]
 struct Voter {
-    /// Since it heard a leader, or voted.
+    /// The time since this node last received a message from a leader or voted.
     silence: Duration,
-    /// So many ask before it does.
+    /// The number of voters whose slots come before this node's.
     rank: u32,
     voters: u32,
 }
@@ -78,7 +79,7 @@ impl Role {
             return Self::Leader;
         }
         let (effective, committed) = (state.membership_state.effective(), state.membership_state.committed());
-        // One that is being removed may be the only one that has the entry which says so.
+        // A voter that is being removed still counts: it may be the only node with the entry that removes it.
         if !effective.voter_ids().chain(committed.voter_ids()).any(|voter| voter == here) {
             return Self::Learner;
         }
@@ -95,14 +96,16 @@ impl Role {
 }
 
 impl Voter {
-    /// How long until it asks for votes. It `asked` so long ago; `luck`, below 100, parts those who disagree on their ranks.
+    /// Returns the delay until this node starts an election. `since_election` is the time since its last attempt.
+    /// `jitter`, below 100, separates voters that computed the same rank.
     fn wait(self, asked: Option<Duration>, round_trip: Duration, luck: u32) -> Duration {
         if self.voters == 1 && asked.is_none() {
             return Duration::ZERO;
         }
-        // A pre-vote and a vote.
+        // A slot covers a pre-vote and a vote.
         let turn = 2 * round_trip + SAVING;
-        // The others may have heard the leader a round trip later, and the question takes half of one.
+        // Other voters may have received the last heartbeat one round trip later, and the vote request takes half a
+        // round trip to reach them.
         let first = LEASE + round_trip / 2 + turn * self.rank + turn * (25 + luck) / 500;
         let again = turn * self.voters + turn * luck / 100;
         first.saturating_sub(self.silence).max(again.saturating_sub(asked.unwrap_or(Duration::MAX)))

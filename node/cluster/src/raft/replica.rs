@@ -1,9 +1,9 @@
-//! This node's copy of the state, shared by the one who applies and all who read.
+//! This node's copy of the replicated state, shared between the state machine and readers.
 //!
-//! Behind a lock for readers and a writer: an entry is applied in microseconds, a reader looks for as long, and neither
-//! copies anything. Views that are swapped would have the writer copy what it changes, and it changes ledgers of a million
-//! buckets a thousand times a second. Waiting writers go before new readers, so readers can't hold up what is committed; whoever
-//! wants to look at much takes shared parts with it ([`Resources`](crate::state::resources::Resources) are) or looks in pieces.
+//! The state is behind a read-write lock. Applying an entry and reading both take microseconds and copy nothing.
+//! Copy-on-write would be too slow, because a ledger with a million buckets changes a thousand times per second.
+//! Waiting writers have priority, so readers cannot starve committed entries. To read a lot of data, clone a shared
+//! part such as [`Resources`](crate::state::resources::Resources), or read in chunks.
 
 use std::io;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
@@ -13,13 +13,13 @@ use openraft::EntryPayload;
 use super::types::{LogEntry, LogPosition, Memberships, SnapshotHead};
 use crate::state::{Applied, Effect, State};
 
-/// A node's copy of the state.
+/// A handle to this node's copy of the replicated state.
 #[derive(Clone)]
 pub struct Replica {
     held: Arc<RwLock<Held>>,
 }
 
-/// The state and where in the log it is.
+/// The state with its last applied log id and membership.
 #[derive(Clone)]
 pub(super) struct Held {
     pub(super) state: State,
@@ -31,18 +31,18 @@ impl Replica {
         Self { held: Arc::new(RwLock::new(held)) }
     }
 
-    /// Looks at the state as of the last entry that was applied here. Be quick: nothing is applied meanwhile.
+    /// Calls `read` with the state as of the last applied entry. Keep it short: no entry is applied while it runs.
     pub fn look<T>(&self, at: impl FnOnce(&State) -> T) -> T {
         at(&self.read().state)
     }
 
-    /// The last entry that was applied here, and who was a member as of it.
+    /// Returns the id of the last applied entry and the membership at that entry.
     pub fn position(&self) -> (Option<LogPosition>, Memberships) {
         let held = self.read();
         (held.head.last_log_id, held.head.last_membership.clone())
     }
 
-    /// Applies an entry. An error is final: it is one that this program does not know.
+    /// Applies an entry. An error is fatal: this version does not support the entry.
     pub(super) fn apply(&self, entry: LogEntry) -> io::Result<Effect> {
         let LogEntry { log_id, payload } = entry;
         let mut held = self.write();
@@ -60,20 +60,20 @@ impl Replica {
         Ok(effect)
     }
 
-    /// A copy, for a snapshot that is written while more is applied. A quarter of a second for a million buckets, half of what
-    /// it takes to write them.
+    /// Copies the state, so that a snapshot can be written while further entries are applied. Takes about 250 ms for a
+    /// million buckets, half as long as writing them.
     pub(super) fn copy(&self) -> Held {
         self.read().clone()
     }
 
-    /// Another state in place of this one, whole.
+    /// Replaces the entire state.
     pub(super) fn replace(&self, held: Held) {
         let before = std::mem::replace(&mut *self.write(), held);
-        drop(before); // Outside of the lock: it may be large.
+        drop(before); // The old state may be large, so drop it outside the lock.
     }
 
-    // `State::apply` panics on nothing. If it did, Raft's task is gone and this node answers no more proposals; who reads may
-    // go on to see what led to it.
+    // Poisoning is ignored. `State::apply` should never panic; if it does, the Raft task ends and this node accepts no
+    // more proposals, but readers can still inspect the state.
     fn read(&self) -> RwLockReadGuard<'_, Held> {
         self.held.read().unwrap_or_else(PoisonError::into_inner)
     }

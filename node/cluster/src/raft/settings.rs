@@ -1,35 +1,37 @@
-//! How openraft is set up: what differs from its defaults, and why. The simulator runs with the same.
+//! The openraft settings that differ from the defaults. The simulator uses the same settings.
 //!
-//! Its times are fixed when it starts, so they only bound what the longest line needs. [`pace`](super::pace) says when heartbeats
-//! and elections happen, and [`compaction`](super::compaction) when snapshots do.
+//! openraft's timeouts are fixed at startup, so they are only upper bounds for the slowest supported link. The `timing`
+//! module triggers heartbeats and elections, and `compaction` triggers snapshots.
 
 use openraft::{Config, ConfigError, SnapshotPolicy};
 
-/// Who has heard the leader votes for nobody else for so long, and a leader that no majority answered for so long takes no writes.
-/// It covers a heartbeat's pause and two round trips of up to 600 ms.
+/// The leader lease. After a message from the leader, a follower votes for no other node for this long. A leader
+/// without a response from a quorum for this long accepts no writes. Covers one heartbeat interval and two round trips
+/// of up to 600 ms.
 pub const LEASE_MS: u64 = 1_300;
 
-/// openraft's settings.
+/// Returns the validated openraft configuration.
 pub fn config() -> Result<Config, ConfigError> {
     let config = Config {
         cluster_name: "tollgate".to_owned(),
         enable_heartbeat: false,
         enable_elect: false,
-        // How long a heartbeat's answer may take, and a vote's.
+        // Used as the response timeout for heartbeats and votes.
         heartbeat_interval: 1_000,
         election_timeout_min: LEASE_MS - 1,
         election_timeout_max: LEASE_MS,
-        // A leader that restarts has an old state in memory: it has to be elected again.
+        // A restarted leader has stale state in memory, so it must be elected again.
         enable_leader_restore: Some(false),
-        // A leader that hears of no majority lets others try, also where its heartbeats still reach them (openraft#2080).
+        // A leader that loses its quorum lets others hold an election, even if its heartbeats still reach them
+        // (openraft#2080).
         quorum_loss_probe_interval: Some(2 * LEASE_MS),
-        // A follower whose log lost its end gets it again. It abstains until then.
+        // Replicate lost entries again to a follower whose log was truncated. It does not vote until it has them.
         allow_log_reversion: Some(true),
-        // For followers of an older version, which take a snapshot in one go.
+        // For followers of older versions, which receive a snapshot in a single stream.
         install_snapshot_timeout: 600_000,
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,
-        // So many writes wait at most: overload is told early.
+        // Limits the queued writes, so that overload is reported early.
         api_channel_size: Some(4_096),
         ..Config::default()
     };

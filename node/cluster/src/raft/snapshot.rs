@@ -1,5 +1,5 @@
-//! Snapshots made and taken: a copy of the state is written while more is applied; what comes from another node is read,
-//! checked and on the shelf for good before it becomes the state.
+//! Builds and installs snapshots. A snapshot is written from a copy of the state while further entries are applied. A
+//! received snapshot is read, verified and stored durably before it replaces the state.
 
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -16,10 +16,10 @@ use crate::snapshots::{Place, Shelf, SnapshotFile};
 use crate::state::State;
 use crate::state::snapshot::{RestoreError, Restored};
 
-/// Between two tries to write a snapshot: a disk that is full is so for a while.
+/// Delay between two attempts to write a snapshot. A full disk usually stays full for a while.
 const AGAIN: Duration = Duration::from_secs(10);
 
-/// Writes a snapshot of the state as it was when this was made.
+/// Writes a snapshot of the state as it was when the builder was created.
 pub struct SnapshotBuilder {
     pub(super) copy: Arc<Held>,
     pub(super) shelf: Shelf,
@@ -39,9 +39,10 @@ impl<C: Kind> RaftSnapshotBuilder<C> for SnapshotBuilder {
                     self.newest.raise(&meta);
                     return Ok(Snapshot { meta, snapshot });
                 }
-                // An error would end consensus on this node for good. Without the snapshot only the log is longer.
+                // Returning an error would stop Raft on this node permanently. A missing snapshot only makes the log
+                // longer.
                 Err(error) if self.offload == Offload::Threads => {
-                    tracing::error!(%error, "a snapshot could not be written, and is tried again");
+                    tracing::error!(%error, "cannot write a snapshot; retrying");
                     C::sleep(AGAIN).await;
                 }
                 Err(error) => return Err(error),
@@ -58,18 +59,18 @@ fn write(held: &Held, shelf: &Shelf) -> io::Result<(SnapshotHead, SnapshotFile)>
     Ok((held.head.clone(), shelf.snapshot(at)?))
 }
 
-/// A snapshot of another node, to be taken.
+/// The installation of a snapshot received from another node.
 pub(super) struct Install {
-    /// What it is said to be.
+    /// The metadata that the sender announced.
     pub(super) head: SnapshotHead,
-    /// Whose it must be; zeros for any.
+    /// The id of the cluster that the snapshot must belong to. All zeros accepts any cluster.
     pub(super) cluster: [u8; 16],
     pub(super) shelf: Shelf,
     pub(super) seed: u64,
 }
 
 impl Install {
-    /// The state that it is. An error leaves everything as it was.
+    /// Verifies and stores the snapshot, and returns its state. On an error, nothing changes.
     pub(super) fn take(self, file: SnapshotFile) -> io::Result<Held> {
         let at = place(&self.head);
         let mut file = self.shelf.adopt(file)?;
@@ -77,11 +78,11 @@ impl Install {
         let cluster = held.state.cluster_id();
         if self.cluster != [0; 16] && self.cluster != cluster {
             let [ours, theirs] = [self.cluster, cluster].map(u128::from_be_bytes);
-            let text = format!("expected a snapshot of cluster {ours:032x}, one of {theirs:032x} came");
+            let text = format!("expected a snapshot of cluster {ours:032x}, got one of cluster {theirs:032x}");
             return Err(io::Error::new(io::ErrorKind::InvalidData, text));
         }
         if held.head != self.head {
-            let text = format!("expected a snapshot of {}, one of {} came", self.head, held.head);
+            let text = format!("expected a snapshot of {}, got one of {}", self.head, held.head);
             return Err(io::Error::new(io::ErrorKind::InvalidData, text));
         }
         self.shelf.keep(file, at)?;
@@ -89,14 +90,14 @@ impl Install {
     }
 }
 
-/// Reads a snapshot, all of it.
+/// Reads a complete snapshot.
 pub(super) fn read(file: impl io::Read, seed: u64) -> Result<Held, RestoreError> {
     let Restored { state, position } = State::read(file, seed)?;
     let head = postcard::from_bytes(&position).map_err(|_| RestoreError::NoHead)?;
     Ok(Held { state, head })
 }
 
-/// The newest snapshot on the shelf.
+/// The metadata of the newest stored snapshot.
 #[derive(Clone)]
 pub(super) struct Newest(Arc<Mutex<Option<SnapshotHead>>>);
 
@@ -109,7 +110,7 @@ impl Newest {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// One that was built while a newer one was installed is not the newest.
+    /// Stores `meta` unless it is older, which happens if a newer snapshot was installed while this one was built.
     pub(super) fn raise(&self, head: &SnapshotHead) {
         let mut newest = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if newest.as_ref().is_none_or(|newest| newest.last_log_id <= head.last_log_id) {
@@ -118,7 +119,7 @@ impl Newest {
     }
 }
 
-/// Where a snapshot lies on the shelf. One of nothing at all lies before all others.
+/// Returns the position that identifies a snapshot in the snapshot store. An empty snapshot sorts before all others.
 pub(super) fn place(head: &SnapshotHead) -> Place {
     let term = |position: &super::types::LogPosition| position.committed_leader_id().term;
     head.last_log_id
@@ -130,7 +131,7 @@ pub(super) fn failed(at: Place, why: &RestoreError) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, format!("{at}: {why}"))
 }
 
-/// Does what takes long where it holds up nothing.
+/// Runs blocking work where `offload` specifies.
 pub(super) async fn offload<C: Kind, T: Send + 'static>(
     offload: Offload,
     work: impl FnOnce() -> io::Result<T> + Send + 'static,

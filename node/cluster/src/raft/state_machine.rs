@@ -1,5 +1,5 @@
-//! openraft's state machine over [`State`]: entries are applied to the replica, snapshots written to the shelf and read from
-//! it. State lives in memory; what a node starts with is its newest whole snapshot and the log after it.
+//! Implements openraft's state machine for [`State`]: applies entries to the replica, and writes and reads snapshots.
+//! The state is held in memory. At startup it is restored from the newest intact snapshot and the log after it.
 
 use std::io;
 use std::sync::Arc;
@@ -24,49 +24,50 @@ pub struct StateMachine {
     setup: Setup,
 }
 
-/// What a state machine is made with.
+/// The parameters of a state machine.
 #[derive(Clone)]
 pub struct Setup {
-    /// Spreads an index in memory; each node may take its own.
+    /// The hash seed of an in-memory index. It may differ between nodes.
     pub seed: u64,
-    /// Who hears of what entries did, after each, in order. It must not block.
+    /// Called with the events of each entry after it is applied, in log order. Must not block.
     pub listener: Arc<dyn Fn(Event) + Send + Sync>,
     /// Where snapshots are written and read.
     pub offload: Offload,
 }
 
-/// Where work that takes long is done.
+/// Where blocking work runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Offload {
-    /// On threads of its own, so that it holds up nothing.
+    /// On the blocking thread pool.
     Threads,
-    /// In place: the simulator has one thread.
+    /// On the calling thread. Used by the single-threaded simulator.
     Nowhere,
 }
 
-/// What others follow.
+/// An event that the state machine reports to its listener.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// For sessions, wherever they are: each node hears of all, and tells its own.
+    /// Lease notifications for sessions on any node. Every node receives all of them and delivers them to the wallets
+    /// connected to it.
     Nudges(Vec<Nudge>),
-    /// A part of the state is different.
+    /// A part of the state changed.
     Changed(Part),
-    /// A snapshot of another node was installed: all of it is different.
+    /// A snapshot from another node replaced the entire state.
     Replaced,
 }
 
-/// A snapshot on the shelf that could not be read: an older one was taken, and this one set aside.
+/// A corrupt snapshot that was set aside at startup in favor of an older one.
 #[derive(Debug)]
 pub struct Damaged {
-    /// Which one.
+    /// The snapshot's position in the store.
     pub place: Place,
-    /// What is wrong with it.
+    /// The error from reading the snapshot.
     pub why: RestoreError,
 }
 
 impl StateMachine {
-    /// Starts from the newest whole snapshot on the shelf, or from nothing. One of a newer format, or one that the disk failed
-    /// to read, is no reason to take an older one: it is an error.
+    /// Restores the newest intact snapshot, or starts with an empty state. Skips corrupt snapshots. A snapshot in a
+    /// newer format or an I/O error fails the call instead, because that snapshot may be intact.
     pub fn open(shelf: Shelf, setup: Setup) -> io::Result<(Self, Vec<Damaged>)> {
         let mut damaged = Vec::new();
         let mut start = None;
@@ -89,12 +90,12 @@ impl StateMachine {
         Ok((Self { replica, shelf, newest, setup }, damaged))
     }
 
-    /// The state, for everybody else on this node.
+    /// Returns a handle for reading the state.
     pub fn replica(&self) -> Replica {
         self.replica.clone()
     }
 
-    /// Where snapshots of other nodes are received into: the network fills a part of it and hands it over to be installed.
+    /// Returns the snapshot store, into which the network layer writes received snapshots before they are installed.
     pub fn shelf(&self) -> Shelf {
         self.shelf.clone()
     }

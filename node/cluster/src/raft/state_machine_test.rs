@@ -1,5 +1,4 @@
-//! The state machine without a Raft around it: applied, written, restored, installed, and what it does with snapshots that it
-//! can't take.
+//! Tests of the state machine without Raft: applying entries, and writing, restoring, installing and rejecting snapshots.
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! What openraft is generic over, chosen once.
+//! The type configuration for openraft.
 
 use openraft::alias::{EntryOf, LogIdOf, SnapshotMetaOf, SnapshotOf, StoredMembershipOf};
 use openraft::impls::leader_id_std::LeaderId;
@@ -9,7 +9,8 @@ pub use crate::state::nodes::Member;
 use crate::state::{Applied, Proposal};
 
 openraft::declare_raft_types!(
-    /// Our Raft. One leader a term, as in the paper: what checkers and people expect.
+    /// The production type configuration. It allows one leader per term, as in the Raft paper, which checkers and
+    /// readers expect.
     pub Types:
         D = Proposal,
         R = Applied,
@@ -18,7 +19,7 @@ openraft::declare_raft_types!(
         LeaderId = LeaderId<u64, u64>,
 );
 
-/// What our Raft has in common with the one that is simulated, which has another runtime and nothing else of its own.
+/// The types that production and the simulator share. The two differ only in the async runtime.
 pub trait Kind:
     RaftTypeConfig<
         D = Proposal,
@@ -47,13 +48,13 @@ impl<C> Kind for C where
 {
 }
 
-/// An entry of the log.
+/// A log entry.
 pub type LogEntry = EntryOf<Types>;
-/// A place in the log: index and term.
+/// A log id: index and term.
 pub type LogPosition = LogIdOf<Types>;
-/// Who is a member, and which entry said so.
+/// A membership with the id of the entry that set it.
 pub type Memberships = StoredMembershipOf<Types>;
-/// What a snapshot says of itself.
+/// The metadata of a snapshot: its last log id and membership.
 pub type SnapshotHead = SnapshotMetaOf<Types>;
-/// A snapshot and what it says of itself.
+/// A snapshot file with its metadata.
 pub type SnapshotOfState = SnapshotOf<Types, SnapshotFile>;

@@ -1,4 +1,4 @@
-//! Which regions have a group. The world's leader decides, from who is registered and who is heard.
+//! Decides which regions have a group. Runs on the global leader, based on the registered nodes and the gossip view.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,10 +18,11 @@ use crate::state::{Proposal, State};
 
 const BEAT: Duration = Duration::from_millis(500);
 const WRITE: Duration = Duration::from_secs(5);
-/// A cluster of one region gets a group from so many nodes on, so that not all of them apply every lease; and keeps it down to half.
+/// A single-region cluster gets a group at this many nodes, so that not every node has to apply every lease. The group
+/// closes below half this number.
 const MANY: usize = 32;
 
-/// Goes on while the node runs.
+/// Runs for as long as the node does, and acts only while it is the global leader.
 pub(crate) async fn keep(raft: Raft<Types, StateMachine>, setup: Arc<Setup>) {
     loop {
         sleep(BEAT).await;
@@ -30,19 +31,19 @@ pub(crate) async fn keep(raft: Raft<Types, StateMachine>, setup: Arc<Setup>) {
         for command in setup.world.look(|state| plan(state, &view)) {
             let proposal = Proposal::Quota { at: stamp(), commands: vec![command.clone().into()] };
             if setup.to_world.write_as_leader(proposal, term, WRITE).await.is_ok() {
-                tracing::info!("regions' quota: {command:?}");
+                tracing::info!("applied a regional group command: {command:?}");
             }
         }
     }
 }
 
-/// The nodes of one region.
+/// Node counts of one region.
 #[derive(Default)]
 struct Census {
     nodes: usize,
-    /// Those that could vote, as far as anybody has heard otherwise.
+    /// Nodes that are eligible to vote, including those that gossip does not currently see.
     staying: usize,
-    /// Those that can now, the oldest first.
+    /// Nodes that can vote now, oldest first.
     ready: Vec<u64>,
     wants_no_group: bool,
 }

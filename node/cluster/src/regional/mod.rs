@@ -1,10 +1,10 @@
-//! Regions' groups on a node. What they decide is in [`tollgate_ratelimit::ledger::regions`]; here they get a Raft log, voters and
-//! a way to the world.
+//! Runs regional groups on a node. Their quota logic is in [`tollgate_ratelimit::ledger::regions`]. This module
+//! provides the Raft log, the voters and the link to the global ledger.
 //!
 //! ```text
-//!  the world's leader   founding: which regions have a group
-//!  every node           a Part in <data>/groups/<number>: a wallet, and a log that stays empty unless the node is a member
-//!  a group's leader     voters: three nodes of the region keep the log · relay: notices down, reports up
+//!  global leader   lifecycle: decides which regions have a group
+//!  every node      a LocalGroup in <data>/groups/<number>: a wallet, and a log that is empty on non-members
+//!  group leader    voters: selects three nodes of the region · relay: forwards notices and reports
 //! ```
 
 pub(crate) mod founding;
@@ -35,15 +35,15 @@ use crate::transport::{Handlers, Peers};
 use crate::wallet::NodeWallet;
 
 const FOLDER: &str = "groups";
-/// A group has so many voters, and a region needs as many nodes to have one.
+/// The number of voters in a group, and the minimum number of nodes that a region needs for one.
 const VOTERS: usize = 3;
 const LOOK: Duration = Duration::from_millis(50);
-/// After a start that failed.
+/// Delay before retrying a failed start.
 const AGAIN: Duration = Duration::from_secs(5);
-/// A leader that stops waits so long for the world to have its rows.
+/// How long a stopping leader waits for the global ledger to confirm its usage rows.
 const LAST_ROWS: Duration = Duration::from_secs(2);
 
-/// What groups need of their node.
+/// The parts of the node that regional groups use.
 pub(crate) struct Setup {
     pub(crate) data: PathBuf,
     pub(crate) home: Arc<Mutex<Home>>,
@@ -55,7 +55,7 @@ pub(crate) struct Setup {
     pub(crate) to_world: Forward,
 }
 
-/// The groups that this node takes part in: its region's, and that of a region where it stood before.
+/// The groups that this node takes part in: that of its region, and that of a previous region if the node has moved.
 pub(crate) struct Groups {
     pub(crate) setup: Arc<Setup>,
     running: Mutex<BTreeMap<SessionId, Running>>,
@@ -66,12 +66,12 @@ struct Running {
     tasks: JoinSet<()>,
 }
 
-/// This node's part in one group.
+/// This node's instance of one regional group.
 pub(crate) struct Part {
     id: SessionId,
     setup: Arc<Setup>,
     consensus: Consensus,
-    /// There once the group has opened a session.
+    /// Set once the group has opened a session for this node.
     pub(crate) wallet: OnceLock<NodeWallet>,
 }
 
@@ -80,7 +80,7 @@ impl Groups {
         Arc::new(Self { setup: Arc::new(setup), running: Mutex::default() })
     }
 
-    /// Starts and ends parts as the world's state says, while the node runs.
+    /// Starts and removes local groups according to the global state, for as long as the node runs.
     pub(crate) async fn keep(this: Weak<Self>) {
         let mut wanted = this.upgrade().map(|this| this.setup.kept()).unwrap_or_default();
         let mut tried_at: BTreeMap<SessionId, Instant> = BTreeMap::new();
@@ -103,7 +103,7 @@ impl Groups {
                     if let Err(error) = Box::pin(this.start(id)).await {
                         tracing::error!(
                             group = id.0,
-                            "this node takes no part in its region's quota: {error}"
+                            "cannot start the regional group on this node: {error}"
                         );
                     }
                 }
@@ -122,10 +122,10 @@ impl Groups {
         self.parts()
             .iter()
             .find_map(|part| part.consensus.failure())
-            .map(|why| format!("in the region's group, {why}"))
+            .map(|why| format!("regional group: {why}"))
     }
 
-    /// Before a planned stop.
+    /// Before a graceful shutdown, waits for usage rows to be confirmed and transfers leadership of each group.
     pub(crate) async fn hand_over(&self) {
         let deadline = Instant::now() + LAST_ROWS;
         for part in self.parts() {
@@ -179,12 +179,13 @@ impl Groups {
     async fn remove(&self, id: SessionId) {
         self.end(id).await;
         match fs::remove_dir_all(self.setup.folder(id)) {
-            Ok(()) => tracing::info!(group = id.0, "the region's group has ended"),
-            Err(error) => tracing::warn!(group = id.0, "the folder of a group that has ended stays: {error}"),
+            Ok(()) => tracing::info!(group = id.0, "the regional group has ended"),
+            Err(error) => tracing::warn!(group = id.0, "cannot remove the folder of an ended group: {error}"),
         }
     }
 
-    /// Says where this node leads, and hears who does.
+    /// Publishes this node's leader term in each group (0 if it is not the leader), and learns each group's leader from
+    /// gossip.
     fn gossip(&self) {
         let (view, mut said) = (self.setup.gossip.peers(), BTreeMap::new());
         for part in self.parts() {
@@ -209,7 +210,7 @@ impl Setup {
         self.data.join(FOLDER).join(id.0.to_string())
     }
 
-    /// The groups that earlier runs took part in.
+    /// Returns the groups that have a folder from an earlier run.
     fn kept(&self) -> BTreeSet<SessionId> {
         let entries = fs::read_dir(self.data.join(FOLDER)).into_iter().flatten().flatten();
         entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).map(SessionId).collect()
@@ -217,13 +218,13 @@ impl Setup {
 }
 
 impl Part {
-    /// Whether this node's requests should be paid from it. Once its wallet is open, a no is final.
+    /// Whether this group should pay for this node's requests. Once the wallet is open, `false` is final.
     pub(crate) fn is_wanted(&self) -> bool {
         self.in_world(|group| group.phase == Phase::Open && group.region == self.setup.member.region)
             == Some(true)
     }
 
-    /// Also of a group that closes: an earlier run may have left something to tell.
+    /// Opens the wallet even if the group is closing, because an earlier run may have left unreported usage.
     async fn open_wallet(self: Arc<Self>) {
         while self.in_world(|group| group.phase).is_none_or(|phase| phase == Phase::Forming) {
             sleep(LOOK).await;
@@ -232,7 +233,7 @@ impl Part {
             match self.consensus.open_wallet(Arc::clone(&self.setup.home), &self.setup.folder(self.id)).await
             {
                 Ok(wallet) => return drop(self.wallet.set(wallet)),
-                Err(error) => tracing::warn!(group = self.id.0, "no session in the region's group: {error}"),
+                Err(error) => tracing::warn!(group = self.id.0, "cannot open a regional session: {error}"),
             }
             sleep(AGAIN).await;
         }

@@ -1,5 +1,6 @@
-//! A group's leader between two logs. It reads notices from its own replica of the world and proposes them to the group, and
-//! proposes the group's reports to the world. Both are committed state, and numbered, so two leaders at once do no harm.
+//! Relays between the global log and a group's log, on the group's leader. Reads notices from the local replica of the
+//! global state and proposes them to the group, and proposes the group's reports to the global log. Both are committed
+//! state with sequence numbers, so two concurrent leaders are harmless.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +22,7 @@ const FOLLOWER_BEAT: Duration = Duration::from_millis(100);
 const FORGET_BEAT: Duration = Duration::from_secs(1);
 const WRITE: Duration = Duration::from_secs(10);
 
-/// Goes on while the node takes part.
+/// Runs for as long as this node takes part in the group.
 pub(super) async fn keep(part: Arc<Part>) {
     tokio::join!(notices(&part), reports(&part), forget(&part));
 }
@@ -56,7 +57,8 @@ async fn reports(part: &Part) {
         let Some(report) = report.flatten() else { continue };
         let voters: Vec<NodeId> = part.consensus.replica.position().1.voter_ids().map(NodeId).collect();
         let sequence = report.sequence;
-        // The first one gets it advances, which one node alone must not keep.
+        // The first report earns the group its advances. Delay it until all voters exist, so that advances are never
+        // stored on only one node.
         if (sequence > 1 || voters.len() >= VOTERS)
             && write(&part.setup.to_world, RegionCommand::Report { group: part.id, voters, report }.into())
                 .await
@@ -66,7 +68,7 @@ async fn reports(part: &Part) {
     }
 }
 
-/// Nodes that the world has forgotten are forgotten here, too.
+/// Removes nodes from the group's ledger once the global state has forgotten them.
 async fn forget(part: &Part) {
     loop {
         leading(part, FORGET_BEAT).await;
@@ -79,7 +81,7 @@ async fn forget(part: &Part) {
     }
 }
 
-/// Returns after a pause, once this node leads.
+/// Sleeps for `pause`, then waits until this node is the group's leader.
 async fn leading(part: &Part, pause: Duration) {
     sleep(pause).await;
     while !part.consensus.leads() {
@@ -87,8 +89,8 @@ async fn leading(part: &Part, pause: Duration) {
     }
 }
 
-/// Whether it is known to be applied.
+/// Proposes an idempotent command. Returns `true` if it is known to have been applied.
 async fn write(forward: &Forward, command: Command) -> bool {
     let written = forward.write_again(Proposal::Quota { at: stamp(), commands: vec![command] }, WRITE).await;
-    written.inspect_err(|error| tracing::info!("between the region's group and the cluster: {error}")).is_ok()
+    written.inspect_err(|error| tracing::info!("cannot relay a regional group command: {error}")).is_ok()
 }

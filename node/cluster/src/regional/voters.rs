@@ -1,5 +1,5 @@
-//! Who keeps a group's log: three nodes of its region, in as many zones as there are. The steps are those of the world's
-//! membership ([`crate::members`]); but a node is a member only while it votes or is about to.
+//! Selects a group's voters: three nodes of its region, spread over as many zones as possible. Uses the same steps as
+//! the global membership ([`crate::members`]), except that a node is a member only while it votes or is about to.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,11 +15,12 @@ use crate::members::plan::{Scene, plan};
 use crate::raft::membership::{COMMIT_MOST, carry_out, seen};
 
 const BEAT: Duration = Duration::from_millis(250);
-/// A group's state is small and near, so a voter is replaced much sooner than in the world.
+/// A group's state is small and its nodes are close together, so voters are replaced much sooner than in the global
+/// group.
 const READY: Duration = Duration::from_secs(1);
 const LOST: Duration = Duration::from_secs(15);
 
-/// Goes on while the node takes part.
+/// Runs for as long as this node takes part in the group.
 pub(super) async fn keep(part: Arc<Part>) {
     let (raft, begin, mut history) = (&part.consensus.raft, Instant::now(), None);
     loop {
@@ -63,12 +64,13 @@ pub(super) async fn keep(part: Arc<Part>) {
         if let Some(change) = plan(Scene { leader, membership, standings, wanted: VOTERS, preferred: &[] })
             && carry_out(raft, &change).await.is_ok()
         {
-            tracing::info!(group = part.id.0, "in the region's group: {}", change.step);
+            tracing::info!(group = part.id.0, "regional group membership: {}", change.step);
         }
     }
 }
 
-/// The oldest node of the emptiest zone, if members lack, or if two share a zone while that one has none.
+/// Returns the oldest node of the zone with the fewest members, if the group needs more members, or if two members
+/// share a zone and that zone has none.
 fn newcomer(membership: &Membership, fit: &BTreeSet<u64>, view: &View) -> Option<u64> {
     let (members, others): (Vec<u64>, Vec<u64>) =
         fit.iter().partition(|node| membership.nodes.contains_key(node));
@@ -81,7 +83,7 @@ fn newcomer(membership: &Membership, fit: &BTreeSet<u64>, view: &View) -> Option
         .filter(|best| members.len() < VOTERS || is_crowded && neighbours(best) == 0)
 }
 
-/// Members that don't vote, and can't or need not.
+/// Returns the learners that are ineligible or not needed as voters.
 fn surplus(membership: &Membership, fit: &BTreeSet<u64>) -> Vec<u64> {
     let voters: BTreeSet<u64> = membership.voters.iter().flatten().copied().collect();
     let zones: BTreeSet<_> = voters.iter().filter_map(|voter| membership.nodes.get(voter)).collect();

@@ -82,7 +82,7 @@ impl FormatUpgrade {
         if let Applied::Refused(why) = written.applied {
             return Err(why.to_string());
         }
-        tracing::info!("all nodes know data format {format}: the cluster uses it from now on");
+        tracing::info!("all nodes support data format {format}: the cluster uses it from now on");
         Ok(())
     }
 }

@@ -1,5 +1,5 @@
-//! What only single nodes know, asked of all of them: nothing of it is in the store. Bounded in time and size, and who does not
-//! answer is named.
+//! Queries other nodes for data that is not in the replicated state. Time and response size are limited, and the result
+//! lists the nodes that did not respond.
 
 use std::fmt;
 use std::sync::{Arc, OnceLock};
@@ -11,18 +11,18 @@ use futures_util::{StreamExt as _, stream};
 use crate::raft::replica::Replica;
 use crate::transport::{CallError, Handlers, Lane, Method, Peers, Refusal, Target};
 
-/// No answer is longer.
+/// Maximum size of a response.
 const MOST_ANSWER_BYTES: usize = 1 << 20;
-/// So many nodes are asked at once.
+/// Maximum number of nodes that are queried concurrently.
 const AT_ONCE: usize = 32;
 /// Asks for the newest data format that a node accepts; the response is a decimal number. Released versions send and expect
 /// exactly these bytes.
 pub(super) const FORMAT_QUERY: &[u8] = br#"ledger:"Format""#;
 
-/// What a node says to a question.
+/// Computes this node's response to a query.
 pub type Knows = Arc<dyn Fn(&[u8]) -> Vec<u8> + Send + Sync>;
 
-/// Asks, and answers.
+/// Sends queries to other nodes and serves theirs.
 #[derive(Clone)]
 pub struct Inquiry {
     peers: Peers,
@@ -30,24 +30,24 @@ pub struct Inquiry {
     knows: Arc<OnceLock<Knows>>,
 }
 
-/// What one of the others said.
+/// The result of querying one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Heard {
-    /// Its id.
+    /// The node's id.
     pub node: u64,
-    /// What people call it.
+    /// The node's display name.
     pub name: String,
-    /// Its answer, or why there is none.
+    /// The node's response, or the error of the call.
     pub answer: Result<Bytes, CallError>,
 }
 
 impl Inquiry {
-    /// This node knows nothing yet.
+    /// Creates an instance without a handler. It refuses queries until `set_handler` is called.
     pub fn new(peers: Peers, replica: Replica) -> Self {
         Self { peers, replica, knows: Arc::default() }
     }
 
-    /// Takes the questions of others. `format` is the newest data format that this node accepts.
+    /// Registers the RPC that serves queries. `format` is the newest data format that this node accepts.
     pub fn serve(&self, handlers: &mut Handlers, format: u32) {
         let knows = Arc::clone(&self.knows);
         handlers.once(Method::Inquire, move |_caller, question| {
@@ -56,7 +56,7 @@ impl Inquiry {
                 if question == FORMAT_QUERY && knows.get().is_some() {
                     return Ok(Bytes::from(format.to_string()));
                 }
-                // An answer may be read from the disk.
+                // The handler may read from disk.
                 let answer = tokio::task::spawn_blocking(move || knows.get().map(|knows| knows(&question)));
                 match answer.await.map_err(Refusal::failed)? {
                     Some(answer) if answer.len() <= MOST_ANSWER_BYTES => Ok(Bytes::from(answer)),
@@ -67,17 +67,17 @@ impl Inquiry {
         });
     }
 
-    /// Says what this node knows, from now on. Only the first time counts.
+    /// Sets the handler for queries from other nodes. Later calls are ignored.
     pub fn answer_with(&self, knows: Knows) {
         let _it_is_said_once = self.knows.set(knows);
     }
 
-    /// Whether the program has finished starting, which it signals with [`Self::answer_with`].
+    /// Whether the program has finished starting, which it signals by calling `set_handler`.
     pub(super) fn is_ready(&self) -> bool {
         self.knows.get().is_some()
     }
 
-    /// Asks one node for something large, on the connection where nothing urgent waits behind it.
+    /// Queries one node for a large response. Uses the snapshot lane, so that urgent calls are not delayed.
     pub async fn fetch(
         &self,
         (node, address): (u64, String),
@@ -89,7 +89,7 @@ impl Inquiry {
             .await
     }
 
-    /// Asks all others, each for so long at most.
+    /// Queries all other nodes, with a timeout of `within` for each.
     pub async fn ask(self, question: Bytes, within: Duration) -> Vec<Heard> {
         let here = self.peers.here();
         let others: Vec<_> = self.replica.look(|state| {

@@ -1,5 +1,5 @@
-//! What a node does all the time beside its work: as the leader it keeps the membership as it should be, and as any node it
-//! knows where the others are, and renews its certificate.
+//! Background tasks of a node: membership reconciliation on the leader, and peer address tracking and certificate
+//! renewal on every node.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -22,12 +22,12 @@ use crate::raft::state_machine::StateMachine;
 use crate::raft::types::{Member, Types};
 use crate::transport::{Credentials, Keys, Peers};
 
-/// The controller's beat.
+/// Time between two runs of the membership controller.
 const BEAT: Duration = Duration::from_millis(500);
-/// Between two looks at the certificate's age.
+/// Time between two checks whether the certificate must be renewed.
 const RENEWAL: Duration = Duration::from_hours(1);
 
-/// What the controller acts with.
+/// The membership controller.
 #[derive(Clone)]
 pub(super) struct Controller {
     pub(super) raft: Raft<Types, StateMachine>,
@@ -36,7 +36,7 @@ pub(super) struct Controller {
 }
 
 impl Controller {
-    /// Goes on for as long as the node runs. While it does not lead, it only looks.
+    /// Runs for as long as the node does, and acts only while it is the leader.
     pub(super) async fn run(self) {
         let begin = Instant::now();
         let mut history = None;
@@ -45,11 +45,11 @@ impl Controller {
         loop {
             beat.tick().await;
             let Some((membership, replication)) = seen(&self.raft) else {
-                history = None; // A new leader waits as long as any before it calls a node ready or lost.
+                history = None; // A new leader waits the full time before it considers a node ready or lost.
                 continue;
             };
             if self.bring_in().await {
-                continue; // The membership is another one now.
+                continue; // The membership has changed.
             }
             let (gone, wanted, preferred) = self.replica.look(|state| {
                 let gone: BTreeSet<u64> = state.nodes().forgotten().map(|(node, _)| node).collect();
@@ -75,7 +75,8 @@ impl Controller {
         }
     }
 
-    /// Registered nodes become learners, and members that moved are known where they are. Whether anything was changed.
+    /// Adds registered nodes as learners and updates the addresses of members that moved. Returns whether the
+    /// membership changed.
     async fn bring_in(&self) -> bool {
         let members: BTreeMap<u64, Member> = {
             let metrics = self.raft.metrics().borrow_watched().clone();
@@ -97,19 +98,19 @@ impl Controller {
         if moved.is_empty() {
             return false;
         }
-        // Whoever answers at the new address has to prove that it is the node.
+        // This is safe because the peer at the new address must still present the node's certificate.
         let change = self.raft.change_membership(ChangeMembers::SetNodes(moved), true);
-        told("addresses", timeout(COMMIT_MOST, change).await)
+        told("update addresses", timeout(COMMIT_MOST, change).await)
     }
 
     async fn add(&self, node: u64, member: Member) -> bool {
-        let named = format!("{member} comes in as node {node}");
+        let named = format!("add {member} as node {node}");
         let change = self.raft.add_learner(node, member, false);
         told(&named, timeout(COMMIT_MOST, change).await)
     }
 }
 
-/// Says what became of a change. Whether it was done.
+/// Logs the result of a membership change. Returns whether it succeeded.
 fn told<T, E: std::fmt::Display>(
     what: &str,
     done: Result<Result<T, E>, tokio::time::error::Elapsed>,
@@ -120,18 +121,18 @@ fn told<T, E: std::fmt::Display>(
             true
         }
         Ok(Err(error)) => {
-            tracing::info!("membership: {what}: not now: {error}");
+            tracing::info!("membership: {what}: postponed: {error}");
             false
         }
         Err(_elapsed) => {
-            tracing::info!("membership: {what}: it did not commit within {COMMIT_MOST:?}");
+            tracing::info!("membership: {what}: not committed within {COMMIT_MOST:?}");
             false
         }
     }
 }
 
-/// Tells the connections where the others are seen, or said last that they are: gossip may not hear who was away while its key
-/// was replaced.
+/// Keeps the transport's peer addresses current. Prefers the address from gossip and falls back to the registered one,
+/// because gossip cannot see a node that was offline during a gossip key rotation.
 pub(super) async fn follow_addresses(
     mut view: watch::Receiver<View>,
     (replica, mut changes): (Replica, watch::Receiver<Changes>),
@@ -169,7 +170,7 @@ fn address((node, peer): (&u64, &crate::gossip::view::Peer)) -> (u64, String) {
     (*node, peer.about.member.address.clone())
 }
 
-/// A certificate that is old enough is renewed, by this node itself: each has the cluster's authority.
+/// Renews this node's certificate when it is due. Every node has the cluster's CA key and signs its own certificate.
 pub(super) async fn renew(home: Arc<Mutex<Home>>, replica: Replica, keys: Keys) {
     let mut beat = interval(RENEWAL);
     loop {
@@ -184,8 +185,8 @@ pub(super) async fn renew(home: Arc<Mutex<Home>>, replica: Replica, keys: Keys) 
             keys.replace(&Credentials::of(&home)).map_err(|why| why.to_string())
         });
         match renewed {
-            Ok(()) => tracing::info!("this node's certificate was renewed"),
-            Err(why) => tracing::warn!("this node's certificate could not be renewed: {why}"),
+            Ok(()) => tracing::info!("renewed this node's certificate"),
+            Err(why) => tracing::warn!("cannot renew this node's certificate: {why}"),
         }
     }
 }

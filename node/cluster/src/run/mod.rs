@@ -1,10 +1,10 @@
-//! A node of the cluster, put together: from a data folder and a port to something that votes, replicates, gossips and lets
-//! others in.
+//! Assembles a cluster node from a data folder and a port. The node votes, replicates, gossips and admits joining
+//! nodes.
 //!
 //! ```text
-//!  settings ─▶ start: data folder, identity, log, Raft ─▶ Node ─▶ stop: hand over leadership, then end
-//!                                                          ├─ keep    the membership as it should be, addresses, certificate
-//!                                                          └─ events  what changed in the store, for the rest of the program
+//!  settings ─▶ start: data folder, identity, log, Raft ─▶ Node ─▶ stop: transfer leadership, then shut down
+//!                                                          ├─ maintenance  membership, peer addresses, certificate
+//!                                                          └─ events       state changes, for the rest of the program
 //! ```
 
 mod format_upgrade;
@@ -59,9 +59,9 @@ use crate::state::nodes::Arrival;
 use crate::transport::{Peers, Server};
 use crate::wallet::{Batcher, NodeWallet};
 
-/// One try to tell the cluster that this node has started.
+/// Timeout of one attempt to write a startup proposal.
 const ARRIVAL: Duration = Duration::from_secs(10);
-/// Between two such tries.
+/// Delay between two such attempts.
 const ARRIVAL_PAUSE: Duration = Duration::from_secs(1);
 
 /// A running node.
@@ -77,7 +77,7 @@ pub struct Node {
 }
 
 impl Node {
-    /// Starts the node of a data folder, or a new one in an empty folder. It runs on the current runtime.
+    /// Starts the node stored in the data folder, or a new node if the folder is empty. Runs on the current runtime.
     pub async fn start(mut settings: Settings) -> Result<Self, StartError> {
         let listener = settings.door.listener.try_clone().and_then(TcpListener::from_std);
         let listener = listener.map_err(|error| StartError::Failed(error.to_string()))?;
@@ -142,99 +142,99 @@ impl Node {
         self.world.open_wallet(self.shared_home(), data).await
     }
 
-    /// Its id in the cluster.
+    /// Returns this node's id.
     pub fn id(&self) -> u64 {
         self.world.peers.here()
     }
 
-    /// Its id and the cluster's.
+    /// Returns the node id together with the cluster id.
     pub fn name(&self) -> NodeName {
         self.home().name()
     }
 
-    /// What it says of itself.
+    /// Returns this node's name, address, region and zone.
     pub const fn member(&self) -> &Member {
         &self.member
     }
 
-    /// Its place in the cluster, as its folder remembers it.
+    /// Locks and returns the identity stored in the data folder.
     pub fn home(&self) -> std::sync::MutexGuard<'_, Home> {
         self.home.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The same, shared.
+    /// Returns a shared handle to the node's identity.
     pub fn shared_home(&self) -> Arc<Mutex<Home>> {
         Arc::clone(&self.home)
     }
 
-    /// Connections to the others.
+    /// Returns the connections to other nodes.
     pub const fn peers(&self) -> &Peers {
         &self.world.peers
     }
 
-    /// Consensus.
+    /// Returns the Raft instance of the global group.
     pub const fn raft(&self) -> &Raft<Types, StateMachine> {
         &self.world.raft
     }
 
-    /// Proposals and current reads, wherever the leader is.
+    /// Returns the handle for writes and linearizable reads through the leader.
     pub const fn forward(&self) -> &Forward {
         &self.world.forward
     }
 
-    /// The store as this node has it.
+    /// Returns this node's copy of the replicated state.
     pub const fn replica(&self) -> &Replica {
         &self.world.replica
     }
 
-    /// What changes in the store.
+    /// Returns the publisher of state changes.
     pub const fn events(&self) -> &Events {
         &self.world.events
     }
 
-    /// What wallets speak to while this node leads.
+    /// Returns the batcher, which serves wallets while this node is the leader.
     pub const fn batcher(&self) -> &Batcher {
         &self.world.batcher
     }
 
-    /// Questions to the others, and theirs.
+    /// Returns the handle for sending and serving queries between nodes.
     pub const fn inquiry(&self) -> &Inquiry {
         &self.inquiry
     }
 
-    /// Hints of the others and to them.
+    /// Returns the gossip handle.
     pub const fn gossip(&self) -> &Arc<Gossip> {
         &self.gossip
     }
 
-    /// Consensus, as it says of itself.
+    /// Returns the Raft metrics of the global group.
     pub fn metrics(&self) -> Metrics {
         self.world.metrics()
     }
 
-    /// Why this node takes part in nothing any more, if so. Only a new start mends it.
+    /// Returns the fatal error that stopped a Raft group on this node, if any. Only a restart clears it.
     pub fn failure(&self) -> Option<String> {
         self.world.failure().or_else(|| self.groups.failure())
     }
 
-    /// Why this node can agree on nothing with the others, as far as it sees by itself.
+    /// Returns why this node cannot take part in a quorum, if it cannot. Uses local information only.
     pub fn cut_off(&self) -> Option<String> {
         let (heard, voters) = self.voters_heard();
         if 2 * heard <= voters {
-            return Some(format!("no majority: {heard} of {voters} voting nodes are heard of"));
+            return Some(format!("no majority: {heard} of {voters} voters are reachable"));
         }
         let missing = self.world.abstention.lacks(&self.world.raft)?;
         Some(format!(
-            "the log has lost its last {missing} entries; if no other node has them, see `tollgate node recover`"
+            "the Raft log has lost its last {missing} entries; if no other node has them, see `tollgate node recover`"
         ))
     }
 
-    /// The round trip to the farthest voter.
+    /// Returns the round-trip time to the farthest voter.
     pub fn round_trip(&self) -> Duration {
         self.world.peers.distances().farthest()
     }
 
-    /// How many of those that vote this node hears of, and how many there are.
+    /// Returns the number of voters that gossip sees, including this node, and the total number of voters.
     fn voters_heard(&self) -> (usize, usize) {
         let voters: Vec<u64> = {
             let metrics = self.world.raft.metrics();
@@ -247,7 +247,7 @@ impl Node {
         (heard, voters.len())
     }
 
-    /// Whether this node votes: in the world, or in a group as far as the world knows.
+    /// Whether this node is a voter in the global group or, according to the global state, in a regional group.
     pub fn votes(&self) -> bool {
         let in_group =
             |group: &Group| group.phase != Phase::Lost && group.voters.contains(&NodeId(self.id()));
@@ -255,17 +255,17 @@ impl Node {
             || self.replica().look(|state| state.quota().groups().values().any(in_group))
     }
 
-    /// Whether this node leads.
+    /// Whether this node is the global leader.
     pub fn leads(&self) -> bool {
         self.world.leads()
     }
 
-    /// The term in which this node leads, if it does.
+    /// Returns the current term if this node is the global leader.
     pub fn leads_in(&self) -> Option<u64> {
         self.world.raft.as_leader().ok().map(|leader| leader.term())
     }
 
-    /// Ends in peace: another one leads first, if there is one that can.
+    /// Shuts down gracefully. First transfers leadership if another voter is available.
     pub async fn stop(&self) {
         self.gossip.say_duty(Duty::Draining);
         self.groups.hand_over().await;
@@ -283,7 +283,7 @@ impl Node {
         }
     }
 
-    /// Hands leadership to the voter that has most of the log.
+    /// If this node is the leader, transfers leadership to the voter with the most up-to-date log.
     pub async fn hand_over(&self) {
         self.world.hand_over().await;
     }
@@ -291,7 +291,7 @@ impl Node {
 
 async fn gossip(settings: &Settings, started: &Started) -> Result<Gossip, StartError> {
     let name = started.home.lock().unwrap_or_else(PoisonError::into_inner).name();
-    // Where the others were when this node was last here, too.
+    // The seeds also include the members' last known addresses.
     let mut seeds = settings.join.clone();
     let known = started.world.replica.position().1;
     seeds.extend(known.membership().nodes().map(|(_, member)| member.address.clone()));
@@ -319,10 +319,11 @@ async fn gossip(settings: &Settings, started: &Started) -> Result<Gossip, StartE
 fn resolve(advertise: &str) -> Result<SocketAddr, StartError> {
     let failed = |why: String| StartError::Failed(format!("--advertise {advertise}: {why}"));
     let mut found = advertise.to_socket_addrs().map_err(|error| failed(error.to_string()))?;
-    found.next().ok_or_else(|| failed("no such address".to_owned()))
+    found.next().ok_or_else(|| failed("the name resolves to no address".to_owned()))
 }
 
-/// The keys in force: those of the store, whose last one sends, or the one that every cluster begins with.
+/// Returns the active gossip keys from the replicated state; the newest one is used for sending. If none is stored,
+/// uses the initial key derived from the cluster secret.
 fn keyring(replica: &Replica, home: &Mutex<Home>) -> Keyring {
     let (name, secret) = {
         let home = home.lock().unwrap_or_else(PoisonError::into_inner);
@@ -334,7 +335,7 @@ fn keyring(replica: &Replica, home: &Mutex<Home>) -> Keyring {
     for one in &sealed {
         match secret.open(name.cluster, Purpose::GossipKeys, &one.0) {
             Ok(bytes) => keys.extend(derived(&bytes, name.cluster)),
-            Err(why) => tracing::error!("a key of gossip in the store can't be used: {why}"),
+            Err(why) => tracing::error!("cannot decrypt a stored gossip key: {why}"),
         }
     }
     let first = secret.key(name.cluster, Purpose::GossipKeys);
@@ -344,7 +345,7 @@ fn keyring(replica: &Replica, home: &Mutex<Home>) -> Keyring {
 
 fn derived(secret: &[u8], cluster: ClusterId) -> Option<Key> {
     Key::derive(secret, &cluster.to_string())
-        .inspect_err(|short| tracing::error!("a key of gossip has {} bytes only", short.len))
+        .inspect_err(|short| tracing::error!("a gossip key is too short: {} bytes", short.len))
         .ok()
 }
 
@@ -359,7 +360,7 @@ async fn rotate(replica: Replica, home: Arc<Mutex<Home>>, events: Events, gossip
             let token = replica.look(|state| state.cluster().and_then(|cluster| cluster.secrets.join_token));
             let home = home.lock().unwrap_or_else(PoisonError::into_inner);
             if let Err(why) = home.drop_old_token(token.map(TokenHash)) {
-                tracing::warn!(%why, "the join token in the data folder lets nobody in any more, and stays there");
+                tracing::warn!(%why, "cannot remove the obsolete join token from the data folder");
             }
         }
     }
@@ -374,18 +375,18 @@ async fn say_applied(raft: Raft<Types, StateMachine>, gossip: Arc<Gossip>) {
     }
 }
 
-/// Tells the cluster that this node has started, and where it is now. It takes as long as it takes to find a leader.
+/// Records this node's start and current address in the cluster. Retries until a leader accepts it.
 async fn arrive(forward: Forward, arrival: Arrival) {
     loop {
         match forward.write_again(Proposal::Arrive(Box::new(arrival.clone())), ARRIVAL).await {
-            Ok(written) => return tracing::debug!("told the cluster of this start: {:?}", written.applied),
-            Err(error) => tracing::info!("the cluster was not told of this start yet: {error}"),
+            Ok(written) => return tracing::debug!("registered this node's start: {:?}", written.applied),
+            Err(error) => tracing::info!("cannot register this node's start yet: {error}"),
         }
         sleep(ARRIVAL_PAUSE).await;
     }
 }
 
-/// Changes how many nodes should vote, if it is not so already.
+/// Sets the desired number of voters if it differs. Retries until the change is applied.
 async fn want_voters(forward: Forward, replica: Replica, voters: u8) {
     loop {
         let known = replica.look(|state| state.cluster().map(|cluster| (cluster.revision, cluster.voters)));
@@ -395,7 +396,7 @@ async fn want_voters(forward: Forward, replica: Replica, voters: u8) {
             }
             let change = Change { expects, setting: Setting::Voters(voters) };
             if let Err(error) = forward.write(Proposal::Change(Box::new(change)), ARRIVAL).await {
-                tracing::info!("the wanted number of voters was not changed yet: {error}");
+                tracing::info!("cannot change the desired number of voters yet: {error}");
             }
         }
         sleep(ARRIVAL_PAUSE).await;

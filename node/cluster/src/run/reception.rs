@@ -1,4 +1,5 @@
-//! Lets newcomers in, on any node: what it takes is in the store, and the id comes from the leader.
+//! The node's side of admitting joining nodes. Any node can serve a join: the credentials are in the replicated state,
+//! and the leader assigns the id.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -13,7 +14,7 @@ use crate::state::nodes::Registration;
 use crate::state::{Applied, Proposal};
 use crate::transport::{Applicant, Batcher, Reception, Refusal};
 
-/// A cluster without a leader gets one by then, or none soon.
+/// Timeout for registering a node. Long enough for any election that can succeed.
 const REGISTER: Duration = Duration::from_secs(20);
 
 pub(super) fn reception(replica: Replica, forward: Forward, home: Arc<Mutex<Home>>) -> Reception {
@@ -33,7 +34,8 @@ fn batcher(replica: &Replica, home: &Mutex<Home>) -> Result<Batcher, Refusal> {
     Ok(Batcher { token: TokenHash(token), authority: Arc::new(authority), secret })
 }
 
-/// Who signs certificates. Every node can: its key lies in the store, sealed with what all nodes know.
+/// Opens the cluster's CA. Every node can sign certificates: the CA key is in the replicated state, encrypted with the
+/// cluster secret.
 pub(super) fn authority(replica: &Replica, home: &Mutex<Home>) -> Result<Authority, Refusal> {
     let cluster =
         replica.look(|state| state.cluster().map(|cluster| (cluster.id, cluster.secrets.authority.clone())));
@@ -50,7 +52,7 @@ async fn register(forward: &Forward, applicant: Applicant) -> Result<u64, Refusa
     let proposal = Proposal::Register(Box::new(Registration { request, member }));
     let written = forward.write_again(proposal, REGISTER).await.map_err(Refusal::failed)?;
     if let Applied::Registered { node } = written.applied {
-        tracing::info!(node, "{named} was let in");
+        tracing::info!(node, "{named} joined the cluster");
         return Ok(node);
     }
     Err(Refusal::failed(format!("expected a node's id, {:?} came", written.applied)))

@@ -1,5 +1,6 @@
-//! Going on when the majority is gone for good: one survivor makes itself the only voter and forgets all who don't answer. The
-//! controller then lets others vote, as it does in a new cluster. Should the lost ones come back, they are refused.
+//! Recovery from a permanent loss of quorum. One surviving node makes itself the only voter and forgets all members
+//! that do not respond. The controller then promotes other nodes, as in a new cluster. Forgotten nodes are refused if
+//! they return.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,16 +16,17 @@ use crate::state::nodes::Farewell;
 use crate::transport::distance::ping;
 use crate::transport::{Lane, Target};
 
-/// A majority that is there has a leader within this time.
+/// If a quorum exists, it elects a leader within this time.
 const ELECTION: Duration = Duration::from_secs(6);
 const WRITE: Duration = Duration::from_secs(20);
 
 impl Node {
-    /// The members that would be given up, or why this node must not go on without them.
+    /// Returns the unreachable members that a recovery would remove. Fails if the cluster has a quorum or another node
+    /// has a newer log.
     pub async fn lost_members(&self) -> Result<BTreeMap<u64, Member>, String> {
         if self.world.forward.catch_up(ELECTION).await.is_ok() {
             return Err(
-                "the cluster has a majority; `tollgate node forget` is for single nodes that are gone"
+                "the cluster has a majority; `tollgate node forget` removes individual nodes that are gone"
                     .to_owned(),
             );
         }
@@ -33,7 +35,7 @@ impl Node {
         if let Some(ahead) = seen.values().filter(|peer| peer.applied > last).max_by_key(|peer| peer.applied)
         {
             let (name, more) = (&ahead.about.member.name, ahead.applied - last);
-            return Err(format!("node {name} has {more} entries more than this one: recover there"));
+            return Err(format!("node {name} is {more} log entries ahead of this node: recover there"));
         }
         let unseen = metrics
             .membership_config
@@ -50,9 +52,9 @@ impl Node {
         Ok(join_all(asked).await.into_iter().flatten().collect())
     }
 
-    /// Makes a new majority without these. What they held counts as spent.
+    /// Forms a new quorum without the `lost` members. Their leases count as spent.
     pub async fn go_on_without(&self, lost: &BTreeMap<u64, Member>) -> Result<(), String> {
-        tracing::warn!(lost = ?lost.keys(), "an operator makes this node the only voter");
+        tracing::warn!(lost = ?lost.keys(), "operator recovery: making this node the only voter");
         let members = self.metrics().membership_config;
         let left = members.nodes().filter(|(node, _)| !lost.contains_key(node));
         let left = left.map(|(node, member)| (*node, member.clone())).collect();
@@ -62,12 +64,12 @@ impl Node {
             .forward
             .catch_up(WRITE)
             .await
-            .map_err(|error| format!("this node does not lead yet: {error}"))?;
+            .map_err(|error| format!("this node is not the leader yet: {error}"))?;
         for node in lost.keys().copied() {
             let written =
                 self.world.forward.write_again(Proposal::Forget(Farewell { node, at: stamp() }), WRITE).await;
             written.map_err(|error| {
-                format!("there is a majority, but node {node} is still to be forgotten: {error}")
+                format!("the quorum is restored, but node {node} could not be forgotten: {error}")
             })?;
             self.world.peers.forget(node);
         }

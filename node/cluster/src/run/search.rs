@@ -1,5 +1,5 @@
-//! Looks for nodes that gossip does not hear. After a start of all pods, names lead to the old addresses for a while, and chitchat
-//! looks them up only once a minute. After a long partition it has forgotten the other side.
+//! Rediscovers nodes that gossip does not see. After all pods restart, DNS names resolve to old addresses for a while,
+//! and chitchat resolves them only once a minute. After a long partition, chitchat has forgotten the other side.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,13 +11,14 @@ use tokio::time::{sleep, timeout};
 use crate::gossip::Gossip;
 use crate::raft::replica::Replica;
 
-/// Between two searches of a node that hears no more than half of the others. Else all nodes together search that often.
+/// A node that sees at most half of the cluster searches at this interval. Otherwise the cluster as a whole searches
+/// about once per interval.
 const PAUSE: Duration = Duration::from_secs(1);
 const LOOKUP: Duration = Duration::from_secs(2);
-/// Of one name's addresses.
+/// Maximum number of addresses to contact per name.
 const MOST_GREETED: usize = 3;
 
-/// Goes on while the node runs. `seeds` are the names that it was told to join.
+/// Runs for as long as the node does. `seeds` are the `--join` addresses.
 pub(super) async fn keep(gossip: Arc<Gossip>, replica: Replica, seeds: Vec<String>) {
     let view = gossip.peers();
     loop {

@@ -1,4 +1,4 @@
-//! What one node is started with.
+//! The startup settings of a node, and its cluster port.
 
 use std::io;
 use std::net::{SocketAddr, TcpListener, UdpSocket};
@@ -7,36 +7,36 @@ use std::path::PathBuf;
 use crate::identity::token::JoinToken;
 use crate::state::cluster::FORMAT;
 
-/// A free TCP port whose UDP port is taken: another one is tried.
+/// Maximum number of retries to find a port that is free for both TCP and UDP.
 const MOST_TRIES: usize = 32;
 
-/// See the file's purpose.
+/// The startup settings of a node.
 #[derive(Debug)]
 pub struct Settings {
-    /// Where the node keeps what it must not lose.
+    /// The folder for the node's durable data.
     pub data: PathBuf,
-    /// Where its peers reach it.
+    /// The listener for connections from other nodes.
     pub door: Door,
-    /// Nodes of the cluster that it is to join, `host:port` each. None: it founds one. Without meaning for a node that belongs
-    /// to one already, but that it finds the others there.
+    /// Nodes of the cluster to join, as `host:port`. If empty, the node bootstraps a new cluster. An existing member
+    /// uses these addresses only to discover peers.
     pub join: Vec<String>,
-    /// Lets it in.
+    /// The token that authorizes the join.
     pub token: Option<JoinToken>,
-    /// How many nodes should vote, if that is to be changed.
+    /// The desired number of voters, or `None` to leave it unchanged.
     pub voters: Option<u8>,
-    /// Whether this one serves and never votes.
+    /// Whether this node stays a learner, which serves traffic and never votes.
     pub stays_learner: bool,
-    /// Whether its region is to have no group.
+    /// Whether this node disables the regional group of its region.
     pub wants_no_group: bool,
     /// Whether this node prevents upgrades of the data format, so that a rollback stays possible.
     pub keep_format: bool,
-    /// A label for people.
+    /// The node's display name.
     pub name: String,
-    /// Where it stands.
+    /// The node's region.
     pub region: String,
-    /// A part of the region that fails alone.
+    /// The node's zone: a failure domain within the region.
     pub zone: String,
-    /// Where its admin API is.
+    /// The address of the node's admin API.
     pub admin: String,
     /// The program's version.
     pub version: String,
@@ -49,7 +49,7 @@ impl Settings {
     }
 }
 
-/// A bound port: TCP for calls, and UDP of the same number, which gossip binds.
+/// The bound cluster port: TCP for RPCs. Gossip binds the UDP port with the same number.
 #[derive(Debug)]
 pub struct Door {
     pub(super) listener: TcpListener,
@@ -58,7 +58,8 @@ pub struct Door {
 }
 
 impl Door {
-    /// Binds; port 0 is any that is free. `advertise` is where peers reach it (`host:port`), if not where it listens.
+    /// Binds the port; 0 selects a free one. `advertise` is the `host:port` that peers connect to, if it differs from
+    /// `listen`.
     pub fn open(listen: SocketAddr, advertise: Option<String>) -> io::Result<Self> {
         let mut tries = 0;
         loop {
@@ -75,7 +76,7 @@ impl Door {
         }
     }
 
-    /// Where peers reach it: `host:port`.
+    /// Returns the `host:port` that peers connect to.
     pub fn address(&self) -> Result<String, NotReachable> {
         match &self.advertise {
             Some(address) => Ok(address.clone()),
@@ -84,16 +85,16 @@ impl Door {
         }
     }
 
-    /// Whether only this machine reaches it.
+    /// Whether the listener is bound to a loopback address.
     pub fn is_local(&self) -> bool {
         self.listen.ip().is_loopback()
     }
 }
 
-/// Bound to all addresses, a node has to be told which of them peers reach.
+/// The node listens on all interfaces and has no advertised address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{listen} is every address: say which one the other nodes reach with --advertise, as in --advertise 10.0.0.1:{}",
+    "{listen} is a wildcard address: set the address that other nodes connect to, for example --advertise 10.0.0.1:{}",
     .listen.port()
 )]
 pub struct NotReachable {

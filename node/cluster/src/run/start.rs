@@ -1,4 +1,4 @@
-//! From a data folder to a node: the one that it was before, the founder of a cluster, or a newcomer to one.
+//! Starts a node from its data folder: restarts an existing member, bootstraps a new cluster, or joins one.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -25,14 +25,14 @@ use crate::transport::handlers::GroupHandlers;
 use crate::transport::join::{JoinError, join};
 use crate::transport::{Credentials, Handlers, Keys, Peers, Server, Setup, detour};
 
-/// The founder's first entries: a disk's syncs, and no network.
+/// Timeout for writing a new cluster's first entries, which needs disk syncs but no network.
 const FOUND: Duration = Duration::from_secs(30);
-/// Nodes that are started together find each other by then.
+/// How long to retry joining. Long enough for nodes that start together to find each other.
 const JOIN: Duration = Duration::from_mins(2);
-/// Between two rounds of asking.
+/// Delay between two rounds of join attempts.
 const JOIN_PAUSE: Duration = Duration::from_millis(500);
 
-/// A node whose Raft runs.
+/// A node whose Raft instance and server are running.
 pub(super) struct Started {
     pub(super) home: Arc<Mutex<Home>>,
     pub(super) member: Member,
@@ -46,28 +46,28 @@ pub(super) struct Started {
 /// Why a node did not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The data folder.
+    /// The data folder cannot be used.
     #[error("{0}")]
     Folder(FolderError),
-    /// Its Raft group.
+    /// The global Raft group did not start.
     #[error("{0}")]
     Consensus(ConsensusError),
-    /// Nobody let it in.
+    /// Joining the cluster failed.
     #[error("{0}")]
     Join(JoinError),
-    /// It is to join, and has no token.
+    /// `--join` was given without a join token.
     #[error(
-        "--join needs the cluster's join token: set TOLLGATE_JOIN_TOKEN or give --join-token-file (the \
+        "--join needs the cluster's join token: set TOLLGATE_JOIN_TOKEN or pass --join-token-file (the \
         cluster's first node wrote it to join-token in its data folder)"
     )]
     NoToken,
-    /// Where it listens is no address for others.
+    /// The listen address cannot be advertised to peers.
     #[error("{0}")]
     NotReachable(NotReachable),
-    /// Its gossip.
+    /// Gossip did not start.
     #[error("{0}")]
     Gossip(crate::gossip::StartError),
-    /// What can't be, and what was seen.
+    /// Any other failure, with its message.
     #[error("{0}")]
     Failed(String),
 }
@@ -85,7 +85,7 @@ pub(super) async fn start(settings: &mut Settings, listener: TcpListener) -> Res
         Found::Known(home) => {
             let founder = home.sealed_authority().is_some();
             let started = run(*home, member, settings, listener).await?;
-            // Perhaps it ended before the first entry was written.
+            // The previous run may have stopped before it wrote the first entry.
             if founder && started.world.replica.look(|state| state.cluster().is_none()) {
                 found(&started, settings.voters).await?;
             }
@@ -105,7 +105,7 @@ pub(super) async fn start(settings: &mut Settings, listener: TcpListener) -> Res
     }
 }
 
-/// Asks until somebody lets it in: the others may be starting, too.
+/// Joins the cluster. Retries until `JOIN_TIMEOUT`, because the other nodes may be starting too.
 async fn ask_in(settings: &Settings, folder: &Folder, member: &Member) -> Result<Admitted, StartError> {
     let token = settings.token.as_ref().ok_or(StartError::NoToken)?;
     let deadline = Instant::now() + JOIN;
@@ -117,7 +117,7 @@ async fn ask_in(settings: &Settings, folder: &Folder, member: &Member) -> Result
             Err(error @ JoinError::Nobody { .. }) if Instant::now() + JOIN_PAUSE < deadline => {
                 let why = error.to_string();
                 if why != last {
-                    tracing::info!("not let in yet: {why}");
+                    tracing::info!("waiting to join the cluster: {why}");
                     last = why;
                 }
                 sleep(JOIN_PAUSE).await;
@@ -148,7 +148,7 @@ async fn run(
     inquiry.serve(&mut handlers, settings.max_format());
     detour::serve(&mut handlers, peers);
     let known = replica.clone();
-    // Not "known": a newcomer knows nobody before the leader has spoken to it.
+    // Check "not forgotten" instead of "registered": a new node knows no members until the leader has replicated to it.
     let belongs = Arc::new(move |node| known.look(|state| !state.nodes().is_forgotten(node)));
     let reception = Some(reception(replica.clone(), forward.clone(), Arc::clone(&home)));
     let server = Server::start(listener, Setup { keys: keys.clone(), handlers, belongs, reception })
@@ -156,14 +156,14 @@ async fn run(
     Ok(Started { home, member, keys, world, inquiry, group_handlers, server })
 }
 
-/// Makes this node a cluster of one.
+/// Bootstraps a cluster with this node as its only member.
 async fn found(started: &Started, voters: Option<u8>) -> Result<(), StartError> {
     let Started { home, member, world: Consensus { raft, forward, .. }, .. } = started;
     let failed = |error: &dyn fmt::Display| StartError::Failed(error.to_string());
     let founding = {
         let home = home.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
         let token = home.token().map_err(StartError::Folder)?;
-        let key = home.sealed_authority().ok_or_else(|| failed(&"its folder has no authority"))?;
+        let key = home.sealed_authority().ok_or_else(|| failed(&"the data folder has no CA key"))?;
         let authority =
             cluster::Authority { certificate: home.authority().to_vec(), key: Sealed(key.to_vec()) };
         let join_token = token.map(|token| token.hash().0);
@@ -184,8 +184,8 @@ async fn found(started: &Started, voters: Option<u8>) -> Result<(), StartError> 
     if applied == Applied::Founded {
         return Ok(());
     }
-    Err(failed(&format!("expected a new cluster, {applied:?} came")))
+    Err(failed(&format!("cannot bootstrap the cluster: unexpected result {applied:?}")))
 }
 
-/// A cluster survives the loss of one node with three voters.
+/// With three voters, a cluster survives the loss of one node.
 const WANTED_VOTERS: u8 = 3;

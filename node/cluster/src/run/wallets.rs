@@ -1,5 +1,6 @@
-//! Which wallet pays. A node always has one of the world's ledger. Where its region has a group it has a second, which pays while
-//! the group answers. A request stays with the wallet that it began with.
+//! Selects the wallet that pays for new requests. A node always has a wallet for the global ledger. If its region has a
+//! group, it has a second wallet, which is used while the group responds. A request keeps the wallet that it started
+//! with.
 
 use std::io;
 use std::path::Path;
@@ -18,12 +19,13 @@ use crate::regional::Groups;
 use crate::wallet::{NodeWallet, NodeWalletStats};
 
 const LOOK: Duration = Duration::from_millis(50);
-/// When a group is silent for so long the world's wallet gets ready, and then takes over. An election is shorter.
+/// How long a group may be unresponsive before the global wallet prepares (first value) and takes over (second value).
+/// An election takes less time.
 const SILENCE: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(2));
-/// A wallet that is not wanted any more is drained once no request has used it for so long.
+/// A wallet that is no longer needed is drained after it has been unused for this long.
 const UNUSED: Duration = Duration::from_secs(1);
 
-/// See the file's purpose.
+/// A node's global and regional wallets.
 pub struct Wallets {
     world: NodeWallet,
     groups: Arc<Groups>,
@@ -32,7 +34,7 @@ pub struct Wallets {
 }
 
 impl Wallets {
-    /// Returns once the world's ledger has opened a session.
+    /// Opens the global wallet. Returns once the global ledger has opened a session.
     pub async fn start(node: &Node, data: &Path) -> io::Result<Arc<Self>> {
         let (world, groups) = (node.open_wallet(data).await?, Arc::clone(&node.groups));
         let wallets =
@@ -41,33 +43,33 @@ impl Wallets {
         Ok(wallets)
     }
 
-    /// The clock that deadlines are told by.
+    /// Returns the current time on the monotonic clock that deadlines use.
     pub fn now(&self) -> NodeTime {
         clock::now()
     }
 
-    /// The one that pays for new requests.
+    /// Returns the wallet that pays for new requests.
     pub fn current(&self) -> NodeWallet {
         self.current.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// How often that has become another one. One load.
+    /// Returns how often the current wallet has changed. Costs one atomic load.
     pub fn changes(&self) -> u64 {
         self.changes.load(Ordering::Acquire)
     }
 
-    /// Whether the region's group pays, and answers.
+    /// Whether the current wallet is regional and its group is responsive.
     pub fn is_regional(&self) -> bool {
         let current = self.current();
         !current.is(&self.world) && answers(&current, SILENCE.1)
     }
 
-    /// Why this node may not admit, if so.
+    /// Returns the error that prevents this node from admitting requests, if any.
     pub fn failure(&self) -> Option<String> {
         self.all().find_map(|wallet| wallet.failure())
     }
 
-    /// Of all together, with the round trip of the one that pays.
+    /// Returns the sum over all wallets, with the round-trip time of the current one.
     pub fn stats(&self) -> NodeWalletStats {
         let current = self.current();
         self.all()
@@ -75,13 +77,13 @@ impl Wallets {
             .fold(current.stats(), |sum, other| sum.plus(&other.stats()))
     }
 
-    /// See [`NodeWallet::drain`].
+    /// Drains all wallets. See [`NodeWallet::drain`].
     pub async fn drain(&self, within: Duration) -> bool {
         let drained = self.all().map(async |wallet| wallet.drain(within).await);
         join_all(drained).await.into_iter().all(|is_drained| is_drained)
     }
 
-    /// See [`NodeWallet::abandon`].
+    /// Stops all wallets immediately. See [`NodeWallet::abandon`].
     pub async fn abandon(&self) {
         join_all(self.all().map(async |wallet| wallet.abandon().await)).await;
     }
@@ -94,7 +96,7 @@ impl Wallets {
             .chain([self.world.clone()])
     }
 
-    /// Where neither ledger answers, the one stays that has the leases.
+    /// Selects the current wallet. If neither ledger responds, keeps the current one, which holds the leases.
     fn choose(&self) {
         let parts = self.groups.parts();
         let regional = parts.iter().filter(|part| part.is_wanted()).find_map(|part| part.wallet.get());
@@ -104,7 +106,7 @@ impl Wallets {
         if let Some(best) = best.filter(|best| !best.is(&self.current())) {
             tracing::info!(
                 "leases come from the {}",
-                if best.is(&self.world) { "cluster's leader" } else { "region's group" }
+                if best.is(&self.world) { "cluster's leader" } else { "regional group" }
             );
             *self.current.lock().unwrap_or_else(PoisonError::into_inner) = best.clone();
             self.changes.fetch_add(1, Ordering::Release);
@@ -127,7 +129,7 @@ async fn keep(wallets: Weak<Wallets>) {
             for wallet in unwanted {
                 wallet.dismiss();
                 if wallet.leases().drained() {
-                    wallet.drain(Duration::ZERO).await; // Closes its session.
+                    wallet.drain(Duration::ZERO).await; // Closes the wallet's session.
                 }
             }
             used_at = Instant::now();

@@ -1,4 +1,4 @@
-//! How a call to another node can fail, and whether it may have been done all the same.
+//! Errors of calls to other nodes, and whether a failed call may still have taken effect.
 
 use std::error::Error as _;
 use std::time::Duration;
@@ -9,42 +9,42 @@ use super::connect::DialError;
 use super::refusal::Refusal;
 use super::verify::NOT_OURS;
 
-/// A call that brought no answer.
+/// The error of a call to another node.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
-    /// There is no connection: nothing was sent.
+    /// The connection failed, so nothing was sent.
     #[error("{why}")]
     Unreachable {
-        /// Why not.
+        /// The connection error.
         why: String,
     },
-    /// The message is larger than the call takes: nothing was sent.
-    #[error("a message of {bytes} bytes; at most {most} are taken")]
+    /// The message exceeds the method's size limit, so nothing was sent.
+    #[error("the message has {bytes} bytes, but the limit is {most}")]
     TooLarge {
-        /// How large it is.
+        /// The message size in bytes.
         bytes: usize,
-        /// How large it may be.
+        /// The limit in bytes.
         most: usize,
     },
-    /// The other node said no.
+    /// The other node refused the call.
     #[error("refused: {0}")]
     Refused(Refusal),
-    /// No answer in time.
-    #[error("no answer within {within:?}")]
+    /// No response arrived in time.
+    #[error("no response within {within:?}")]
     TimedOut {
-        /// The time that it had.
+        /// The timeout that elapsed.
         within: Duration,
     },
-    /// The connection broke, or what came is no answer.
-    #[error("the call broke: {why}")]
+    /// The connection broke, or the response was malformed.
+    #[error("the call failed: {why}")]
     Broken {
-        /// What happened.
+        /// The underlying error.
         why: String,
     },
 }
 
 impl CallError {
-    /// Whether it is certain that nothing was done.
+    /// Whether the call definitely had no effect.
     pub fn is_certain(&self) -> bool {
         match self {
             Self::Refused(refusal) => !matches!(refusal, Refusal::OutcomeUnknown { .. }),
@@ -68,7 +68,7 @@ impl CallError {
                 why = format!("{why}: {cause}");
             }
         }
-        // hyper hides what TLS said after the handshake; only the alert's name is left.
+        // hyper hides TLS errors that occur after the handshake, except for the alert's name.
         if why.contains("received fatal alert") {
             why = format!("{why}: {NOT_OURS}");
         }

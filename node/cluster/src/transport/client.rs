@@ -1,4 +1,4 @@
-//! Calls to other nodes, over connections that are kept and made again when they broke.
+//! The RPC client for other nodes. Connections are reused, and re-established after a failure.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -25,21 +25,21 @@ use super::method::MOST_ANSWER_BYTES;
 use super::server::{CONNECTION_WINDOW, PING_EVERY, PING_WAIT, STREAM_WINDOW};
 use super::tls::Keys;
 
-/// A connection that is not made by then is tried anew.
+/// Timeout of one connection attempt.
 const CONNECT: Duration = Duration::from_secs(5);
-/// Calls that may wait for one connection.
+/// Maximum number of calls queued on one connection.
 const MOST_WAITING: usize = 1024;
 
-/// The other nodes. Clones share their connections.
+/// The RPC client for other nodes. Clones share their connections.
 #[derive(Clone)]
 pub struct Peers {
     keys: Keys,
     channels: Arc<Mutex<Channels>>,
-    /// To those who can't be reached directly.
+    /// Tunnels to nodes that cannot be reached directly.
     detours: Option<Arc<Detours>>,
     distances: Arc<Distances>,
     unheard: Unheard,
-    /// Whose consensus is called: a region's, or else the world's.
+    /// The regional group that calls are addressed to, or `None` for the global group.
     group: Option<u32>,
 }
 
@@ -51,7 +51,7 @@ struct Channels {
 }
 
 impl Peers {
-    /// With the credentials in force at each connect.
+    /// Creates a client. Each new connection uses the credentials that `keys` holds at that time.
     pub fn new(keys: Keys) -> Self {
         let members = Self {
             keys,
@@ -64,43 +64,44 @@ impl Peers {
         Self { channels: Arc::default(), detours: Some(Arc::new(Detours::new(members.clone()))), ..members }
     }
 
-    /// The same connections, for calls to a region's group.
+    /// Returns a client that shares these connections and addresses its calls to a regional group.
     #[must_use]
     pub fn of_group(&self, group: u32) -> Self {
         Self { group: Some(group), distances: Arc::default(), ..self.clone() }
     }
 
-    /// The group that calls go to, if not to the world.
+    /// Returns the regional group that calls are addressed to, or `None` for the global group.
     pub const fn group(&self) -> Option<u32> {
         self.group
     }
 
-    /// Whom gossip does not hear. Those are dialled seldom, once that has failed for a while.
+    /// Sets the nodes that gossip does not see. After prolonged connection failures, these are dialed less often.
     pub fn unheard(&self, nodes: BTreeSet<u64>) {
         *self.unheard.lock().unwrap_or_else(PoisonError::into_inner) = nodes;
     }
 
-    /// Whom gossip hears in this node's region, with a state of their own.
+    /// Sets the nodes in this region that gossip sees and that have applied entries.
     pub fn seen_nearby(&self, nodes: Vec<u64>) {
         self.lock().neighbours = nodes;
     }
 
-    /// Those. A group's nodes are all near, and few have its state.
+    /// Returns the nodes set by `set_nearby`. Empty for a regional group: all its nodes are nearby, and few have its
+    /// state.
     pub fn neighbours(&self) -> Vec<u64> {
         if self.group.is_some() { Vec::new() } else { self.lock().neighbours.clone() }
     }
 
-    /// How far the voters are.
+    /// Returns the measured round-trip times to the voters.
     pub fn distances(&self) -> &Distances {
         &self.distances
     }
 
-    /// This node's own id.
+    /// Returns this node's id.
     pub fn here(&self) -> u64 {
         self.keys.current().name.node
     }
 
-    /// Closes the connections to a node that is no more.
+    /// Closes the connections to a removed node.
     pub fn forget(&self, node: u64) {
         if let Some(detours) = &self.detours {
             detours.members().forget(node);
@@ -110,8 +111,8 @@ impl Peers {
         channels.seen_at.remove(&node);
     }
 
-    /// Where nodes were seen just now. It goes before the address that the membership knows, which is older: who moved while
-    /// there was no leader would not be found by it. Only a hint, since whoever answers there has to be the node.
+    /// Sets the latest known addresses. They override the addresses in the Raft membership, which are stale for a node
+    /// that moved while there was no leader. A wrong address is harmless, because TLS verifies the peer's identity.
     pub fn seen_at(&self, addresses: BTreeMap<u64, String>) {
         if let Some(detours) = &self.detours {
             detours.members().seen_at(addresses.clone());
@@ -124,7 +125,7 @@ impl Peers {
         self.detours.as_ref()
     }
 
-    /// Where the others are, as far as somebody said.
+    /// Returns the addresses set by `set_addresses`.
     pub(super) fn addresses(&self) -> BTreeMap<u64, String> {
         self.lock().seen_at.clone()
     }
@@ -133,7 +134,7 @@ impl Peers {
         self.channels.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// One message, one answer.
+    /// Makes a unary call.
     pub(crate) async fn call(
         &self,
         target: &Target,
@@ -154,7 +155,7 @@ impl Peers {
         let started = tokio::time::Instant::now();
         match timeout(within, answer).await {
             Ok(Ok(answer)) => Ok(answer.into_inner()),
-            // gRPC's own timer has the same length and may fire first.
+            // gRPC's own timer has the same duration and may fire first.
             Ok(Err(status)) if status.code() == tonic::Code::Cancelled && started.elapsed() >= within => {
                 Err(CallError::TimedOut { within })
             }
@@ -163,8 +164,8 @@ impl Peers {
         }
     }
 
-    /// Many messages, many answers; `within` is for the beginning. The answers may take as long as they do: who waits for
-    /// them knows how long that should be.
+    /// Opens a bidirectional stream. `within` applies only to opening it; the caller must apply its own timeout to the
+    /// responses.
     pub(crate) async fn stream(
         &self,
         target: &Target,
@@ -214,7 +215,7 @@ impl Peers {
         }
     }
 
-    /// Nothing is dialled before the first call.
+    /// Creates a channel that connects on the first call.
     fn open(&self, target: &Target, address: String) -> Channel {
         let dial = Dial {
             keys: self.keys.clone(),
@@ -227,7 +228,7 @@ impl Peers {
             distances: Arc::clone(&self.distances),
             tries: Arc::default(),
         };
-        // The name is the certificate's; where it leads to is the dial's business. "http" because tonic adds no TLS.
+        // The URI is a placeholder: `Connector` has the address and performs TLS, so tonic must see "http".
         Endpoint::from_static("http://node")
             .connect_timeout(CONNECT)
             .buffer_size(MOST_WAITING)
@@ -240,7 +241,7 @@ impl Peers {
     }
 }
 
-/// The answers of a stream. The first error is the last item.
+/// The responses of a streaming call. The stream ends after the first error.
 pub(crate) type Answers = stream::BoxStream<'static, Result<Bytes, CallError>>;
 
 fn read(answers: Streaming<Bytes>) -> Answers {

@@ -1,4 +1,4 @@
-//! Who may call whom, what a call that fails says of itself, and that nothing waits for ever.
+//! Tests of peer authentication, call errors and timeouts.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use crate::identity::{ClusterId, NodeName};
 
 const SOON: Duration = Duration::from_secs(10);
 
-/// Says who called, echoes streams, and never answers proposals.
+/// Handlers that return the caller's id, echo streams, and never respond to proposals.
 fn handlers() -> Handlers {
     let mut handlers = Handlers::default();
     handlers.once(Method::ReadIndex, async |Caller { node }: Caller, _: Bytes| {
@@ -95,7 +95,7 @@ async fn what_there_is_not_is_refused() {
 async fn a_node_with_anothers_certificate_is_not_that_node() {
     let cluster = Cluster::new();
     let server = cluster.serve(1, handlers()).await;
-    // Node 2 says that it is node 3, with all that it has.
+    // Node 2 claims to be node 3, using its own certificate.
     let lying = Credentials { name: NodeName { node: 3, cluster: cluster.id }, ..cluster.credentials(2) };
     let peers = Peers::new(Keys::new(&lying).unwrap());
     let refused = hello(&peers, &target(1, server.address())).await.unwrap_err();
@@ -115,11 +115,11 @@ async fn a_node_of_another_cluster_is_told_so_and_both_sides_log_it() {
     assert!(text.contains(&format!("belongs to cluster {}", theirs.id)), "{text}");
 
     let of_caller = format!(
-        "no connection: wrong certificate: it says that it is node 1 of another cluster, {}",
+        "no connection: wrong certificate: the peer claims to be node 1 of another cluster, {}",
         ours.id
     );
-    let of_server = format!("somebody looks for cluster {} here; this is node-1.{}", theirs.id, ours.id);
-    for expected in [of_caller, of_server, "it may be of another cluster".to_owned()] {
+    let of_server = format!("a client requested cluster {}, but this is node-1.{}", theirs.id, ours.id);
+    for expected in [of_caller, of_server, "it may belong to another cluster".to_owned()] {
         until(|| logged.text().contains(&expected)).await;
     }
 }
@@ -129,7 +129,7 @@ async fn a_forged_certificate_opens_nothing() {
     let (logged, _listening) = Logged::listen();
     let (ours, rogue) = (Cluster::new(), Cluster::new());
     let server = ours.serve(1, handlers()).await;
-    // It knows the cluster's id and its authority's certificate, which are no secrets, but not the authority's key.
+    // The forger knows the cluster id and the CA certificate, which are public, but not the CA key.
     let key = rcgen::KeyPair::generate().unwrap();
     let impostor = crate::identity::authority::Authority::create(ours.id, std::time::SystemTime::now());
     let forged = impostor.issue(2, key.public_key_raw(), std::time::SystemTime::now()).unwrap();
@@ -169,7 +169,7 @@ async fn an_address_that_is_another_nodes_now_is_noticed() {
     let cluster = Cluster::new();
     let server = cluster.serve(1, handlers()).await;
     let refused = hello(&cluster.peers(2), &target(5, server.address())).await.unwrap_err();
-    assert!(refused.to_string().contains("it says that it is node 1 of this cluster"), "{refused}");
+    assert!(refused.to_string().contains("the peer claims to be node 1 of this cluster"), "{refused}");
 }
 
 #[tokio::test]
@@ -187,7 +187,7 @@ async fn noise_does_no_harm() {
         let _cut = timeout(SOON, stream.read_to_end(&mut answer)).await.expect("it is closed");
         assert!(answer.len() < 100, "it was told {} bytes", answer.len());
     }
-    until(|| logged.text().matches("was not taken").count() == noises.len()).await;
+    until(|| logged.text().matches("was rejected").count() == noises.len()).await;
     assert_eq!(hello(&cluster.peers(2), &target(1, server.address())).await.unwrap(), "2");
 }
 
@@ -195,16 +195,16 @@ async fn noise_does_no_harm() {
 async fn a_server_that_does_not_answer_is_given_up() {
     let cluster = Cluster::new();
     let (peers, within) = (cluster.peers(2), Duration::from_millis(300));
-    // It takes connections and says nothing.
+    // Accepts connections and never responds.
     let mute = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    // It shakes hands, takes the call, and says nothing.
+    // Completes the handshake, accepts the call, and never responds.
     let slow = cluster.serve(1, handlers()).await;
     for address in [mute.local_addr().unwrap(), slow.address()] {
         let error = peers.call(&target(1, address), Method::Write, Bytes::new(), within).await.unwrap_err();
         assert!(!error.is_certain(), "{error}");
         assert!(matches!(error, CallError::TimedOut { within: limit } if limit == within), "{error:?}");
     }
-    // Nobody is there.
+    // Nothing listens at this address.
     let address = mute.local_addr().unwrap();
     drop(mute);
     let error = hello(&peers, &target(9, address)).await.unwrap_err();
@@ -229,7 +229,7 @@ async fn a_silent_partition_ends_a_stream_and_calls_go_again_afterwards() {
     assert_eq!(hello(&peers, &one).await.unwrap(), "2");
 }
 
-/// Passes bytes on, or holds them back without closing anything.
+/// A proxy that forwards bytes, or stalls without closing the connection.
 async fn proxy(to: std::net::SocketAddr, frozen: watch::Receiver<bool>) -> std::net::SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
@@ -257,7 +257,7 @@ async fn what_is_too_large_is_not_sent() {
     let (most, message) = (Method::ReadIndex.most_bytes(), Bytes::from(vec![0; 5000]));
     let error = peers.call(&one, Method::ReadIndex, message.clone(), SOON).await.unwrap_err();
     assert_eq!(error, CallError::TooLarge { bytes: 5000, most });
-    // A sender that does not mind is refused by the other side.
+    // The server also enforces the limit, for senders that ignore it.
     let mut grpc = Grpc::new(peers.channel(&one));
     grpc.ready().await.unwrap();
     let path = PathAndQuery::from_static(Method::ReadIndex.path());
@@ -289,14 +289,14 @@ async fn certificates_are_replaced_without_a_restart() {
     assert_eq!(hello(&stranger, &one).await.unwrap(), "2", "an open connection stays");
     stranger.forget(1);
     let error = hello(&stranger, &one).await.unwrap_err();
-    assert!(error.to_string().contains("it says that it is node 1 of this cluster"), "{error}");
+    assert!(error.to_string().contains("the peer claims to be node 1 of this cluster"), "{error}");
 
-    // Who trusts the operator's root, too, is served; the server still takes certificates of the cluster's authority.
+    // A client that also trusts the operator's root succeeds. The server still accepts the cluster's own certificates.
     let roots = OwnCertificates { leaf: cluster.leaf(2), roots: own.roots.clone() };
     let trusting = Credentials { own: Some(Arc::new(roots)), ..cluster.credentials(2) };
     assert_eq!(hello(&Peers::new(Keys::new(&trusting).unwrap()), &one).await.unwrap(), "2");
 
-    // What can't be used changes nothing: certificate and key are of different pairs.
+    // Invalid credentials change nothing. Here the certificate and the key do not match.
     let mixed = Leaf { chain: cluster.leaf(1).chain, key: operator.leaf(1).key };
     assert!(keys.replace(&Credentials { issued: mixed, ..cluster.credentials(1) }).is_err());
     assert_eq!(hello(&Peers::new(Keys::new(&trusting).unwrap()), &one).await.unwrap(), "2");
@@ -317,7 +317,7 @@ async fn a_server_that_stops_cuts_its_connections() {
     ));
 }
 
-/// Waits for what has to happen.
+/// Polls until a condition holds.
 async fn until(happened: impl Fn() -> bool) {
     let waited = timeout(SOON, async {
         while !happened() {

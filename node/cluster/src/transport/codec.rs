@@ -1,10 +1,10 @@
-//! gRPC's messages as they are: bytes, which those who speak read and write themselves.
+//! A pass-through gRPC codec. Callers serialize and deserialize the messages themselves.
 
 use bytes::{Buf, BufMut, Bytes};
 use tonic::Status;
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 
-/// Takes bytes for messages.
+/// A codec whose messages are raw bytes.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Raw;
 

@@ -1,4 +1,4 @@
-//! One connection to a node: its host looked up, TCP, TLS with the name that it must have.
+//! Connects to a node: DNS lookup, TCP, and a TLS handshake that verifies the node's name.
 
 use std::collections::BTreeSet;
 use std::future::Future;
@@ -27,21 +27,23 @@ use super::tls::Keys;
 use super::verify::explained;
 use crate::identity::NodeName;
 
-/// A node that is there has answered by then, and two round trips. Afterwards others are asked for a way to it, too.
+/// How long a direct connection is tried alone, in addition to two round trips. After that, a detour is tried in
+/// parallel.
 const HEAD_START: Duration = Duration::from_millis(300);
 
-/// A node that gossip does not hear, and that was dialled in vain for so long, is dialled so often.
+/// Backoff for a node that gossip does not see: after failing for the first duration, it is dialed once per second
+/// duration.
 const GONE: (Duration, Duration) = (Duration::from_mins(1), Duration::from_secs(30));
 
-/// Nodes that gossip does not hear.
+/// The nodes that gossip does not see.
 pub(super) type Unheard = Arc<Mutex<BTreeSet<u64>>>;
 
-/// The first and the last try since there was a connection.
+/// The times of the first and the latest attempt since the last successful connection.
 #[derive(Debug, Default)]
 pub(super) struct Tries(Option<(Instant, Instant)>);
 
 impl Tries {
-    /// Whether to try now.
+    /// Returns whether an attempt is allowed now, and records it if so.
     fn begin(&mut self, now: Instant, is_unheard: impl FnOnce() -> bool) -> bool {
         let (first, last) = self.0.get_or_insert((now, now));
         let rests = *last - *first >= GONE.0 && now - *last < GONE.1 && is_unheard();
@@ -52,26 +54,26 @@ impl Tries {
     }
 }
 
-/// A connection of its own, or one through another member.
+/// A direct TCP connection, or a detour through another member.
 pub(super) type Way = Either<TcpStream, DuplexStream>;
 
-/// Dials one node, again whenever its channel asks: with the addresses and the credentials of then.
+/// Connects to one node whenever its channel needs a connection, using the current DNS records and credentials.
 #[derive(Clone)]
 pub(super) struct Dial {
     pub(super) keys: Keys,
     pub(super) node: u64,
     pub(super) lane: Lane,
     pub(super) address: String,
-    /// None for the first part of a detour.
+    /// `None` for the first hop of a detour.
     pub(super) detours: Option<Arc<Detours>>,
-    /// What was complained about last: a node that is away is logged once, not ten times a second.
+    /// The last logged error, so that an unreachable node is logged once instead of on every attempt.
     pub(super) complaint: Arc<Mutex<Option<String>>>,
     pub(super) distances: Arc<Distances>,
     pub(super) unheard: Unheard,
     pub(super) tries: Arc<Mutex<Tries>>,
 }
 
-/// Why there is no connection.
+/// A failed connection attempt.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{whom}: {why}")]
 pub(super) struct DialError {
@@ -99,7 +101,7 @@ impl Service<Uri> for Dial {
                 return Err(unreachable(
                     &dial.asked().0,
                     &dial.address,
-                    &io::Error::other("it has been gone for a while"),
+                    &io::Error::other("the node has been unreachable for a while; backing off"),
                 ));
             }
             let connected = dial.reach_node().await;
@@ -112,17 +114,17 @@ impl Service<Uri> for Dial {
     }
 }
 
-/// Who answered where a node was expected.
+/// The cause of a failed connection attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Answerer {
-    /// Nobody, or the connection broke.
+    /// Nothing responded, or the connection broke.
     Nobody,
-    /// Somebody who is not that node, or takes this one for somebody else.
+    /// TLS failed: the peer is not the expected node, or it rejected this node.
     Another,
 }
 
 impl Dial {
-    /// Directly, or through another member where that takes too long or fails.
+    /// Connects directly, or through another member if that fails or takes too long.
     async fn reach_node(&self) -> Result<TlsStream<Way>, DialError> {
         let mut directly = pin!(self.directly());
         match timeout(HEAD_START + 2 * self.distances.farthest(), &mut directly).await {
@@ -146,10 +148,10 @@ impl Dial {
         let stream = self.detours.as_ref()?.open((self.node, self.lane), &self.address).await?;
         let (name, config) = self.asked();
         let secured = secure(Either::Right(stream), (&self.address, name), config).await;
-        secured.inspect_err(|error| tracing::debug!("a detour led nowhere: {error}")).ok()
+        secured.inspect_err(|error| tracing::debug!("cannot connect through another member: {error}")).ok()
     }
 
-    /// The name that it must have, and what is shown to it.
+    /// Returns the TLS server name that the node must have, and the client configuration.
     fn asked(&self) -> (ServerName<'static>, Arc<ClientConfig>) {
         let tls = self.keys.current();
         let name = NodeName { node: self.node, cluster: tls.name.cluster };
@@ -164,7 +166,7 @@ impl Dial {
         };
         let node = self.node;
         match (before, complaint) {
-            (Some(_), None) => tracing::info!(node, address = self.address, "connected again"),
+            (Some(_), None) => tracing::info!(node, address = self.address, "reconnected"),
             (before, Some(why)) if before.as_ref() != Some(&why) => {
                 tracing::warn!(node, address = self.address, "no connection: {why}");
             }
@@ -173,7 +175,7 @@ impl Dial {
     }
 }
 
-/// Connects, by whichever of the host's addresses answers first in their order.
+/// Connects directly and performs the TLS handshake. Tries the host's addresses in order.
 pub(super) async fn connect(
     address: &str,
     name: ServerName<'static>,
@@ -197,7 +199,7 @@ async fn secure<S: AsyncRead + AsyncWrite + Unpin>(
 }
 
 fn unreachable(name: &ServerName<'_>, address: &str, error: &io::Error) -> DialError {
-    let why = format!("can't connect: {error}");
+    let why = format!("cannot connect: {error}");
     DialError { who: Answerer::Nobody, whom: whom(name, address), why }
 }
 
@@ -206,7 +208,7 @@ fn whom(name: &ServerName<'_>, address: &str) -> String {
 }
 
 pub(super) async fn reach(address: &str) -> io::Result<TcpStream> {
-    let mut last = io::Error::new(io::ErrorKind::NotFound, "the name has no addresses");
+    let mut last = io::Error::new(io::ErrorKind::NotFound, "the name resolves to no address");
     for address in lookup_host(address).await? {
         match TcpStream::connect(address).await {
             Ok(stream) => {

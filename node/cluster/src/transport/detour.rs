@@ -1,12 +1,13 @@
-//! A way around: a node that can't be reached directly may be reached through another member.
+//! Detours: tunnels through another member to a node that cannot be reached directly.
 //!
 //! ```text
-//!  here ──TLS──▶ member ──TCP──▶ node      the member passes bytes on, …
-//!  here ═════════════TLS═══════▶ node      … which only the two ends can read
+//!  this node ──TLS──▶ member ──TCP──▶ target      the member forwards bytes
+//!  this node ═════════════TLS═══════▶ target      encrypted end to end
 //! ```
 //!
-//! All calls work over it, so consensus, wallets and reads go on while a node hears the majority and not the leader. It has one
-//! hop: the member in between dials the node itself, and nobody but members. It ends when the direct way is there again.
+//! All RPCs work over a detour, so Raft, wallets and reads keep working on a node that can reach a quorum but not the
+//! leader. A detour has one hop: the intermediate member connects directly, and only to other members. The detour
+//! closes when a direct connection is possible again.
 
 use std::collections::BTreeMap;
 use std::future::ready;
@@ -29,22 +30,22 @@ use super::handlers::{Handlers, Messages};
 use super::lane::{Lane, Target};
 use super::{CallError, Method, Peers, Refusal};
 
-/// The member in between reaches the node within this time, or does not.
+/// Timeout for the intermediate member's connection to the target.
 const PATIENCE: Duration = Duration::from_secs(1);
-/// So many members are asked at once.
+/// Maximum number of members that are asked for a detour in parallel.
 const MOST_ASKED: usize = 3;
-/// Where nobody had a way, nobody is asked again for so long: the node is gone, most likely.
+/// If no member can reach the target, it is probably down, and no detour is tried for this long.
 const AGAIN: Duration = Duration::from_secs(5);
-/// Between two looks whether the direct way is there again.
+/// Time between two checks whether a direct connection is possible again.
 const LOOK: Duration = Duration::from_secs(10);
-/// Detours that lead through one member.
+/// Maximum number of detours through one member.
 const MOST_DETOURS: usize = 256;
-/// The most that is passed on at once.
+/// Maximum size of a forwarded chunk.
 pub(super) const MOST_BYTES: usize = 64 << 10;
 
-/// Ways through others.
+/// Opens detours through other members.
 pub(super) struct Detours {
-    /// Reached directly, or not at all.
+    /// The client for intermediate members. It uses direct connections only.
     members: Peers,
     none_at: Mutex<BTreeMap<u64, Instant>>,
 }
@@ -58,7 +59,8 @@ impl Detours {
         &self.members
     }
 
-    /// A way to a node that should be at `address`, through whoever has one first.
+    /// Opens a detour to `node` through the first member that reaches it. `address` is probed to detect when the direct
+    /// connection recovers.
     pub(super) async fn open(&self, (node, lane): (u64, Lane), address: &str) -> Option<DuplexStream> {
         if self.none_at().get(&node).is_some_and(|at| at.elapsed() < AGAIN) {
             return None;
@@ -75,7 +77,7 @@ impl Detours {
             return None;
         };
         self.none_at().remove(&node);
-        tracing::info!(node, through, "no direct connection: it is reached through another member");
+        tracing::info!(node, through, "no direct connection: connected through another member");
         tokio::spawn(hear(answers, far, address.to_owned()));
         Some(here)
     }
@@ -94,10 +96,10 @@ impl Detours {
     }
 }
 
-/// Through whom, what comes, this end, and where it goes.
+/// The intermediate member's id, its responses, the local end of the tunnel, and the writer that feeds that end.
 type Opened = (u64, Answers, DuplexStream, WriteHalf<DuplexStream>);
 
-/// Passes on what comes, until one side ends it or the direct way is there again.
+/// Copies responses into the tunnel until either side closes it or a direct connection is possible again.
 async fn hear(mut answers: Answers, mut to: WriteHalf<DuplexStream>, address: String) {
     let passed = async {
         while let Some(Ok(bytes)) = answers.next().await {
@@ -108,7 +110,7 @@ async fn hear(mut answers: Answers, mut to: WriteHalf<DuplexStream>, address: St
     };
     tokio::select! {
         () = passed => {}
-        () = direct(&address) => tracing::info!(address, "the direct connection is there again"),
+        () = direct(&address) => tracing::info!(address, "the direct connection is restored"),
     }
     let _the_end_is_gone = to.shutdown().await;
 }
@@ -122,7 +124,7 @@ async fn direct(address: &str) {
     }
 }
 
-/// Leads other members to those that this one reaches.
+/// Registers the handler that makes this node an intermediate member for detours.
 pub(crate) fn serve(handlers: &mut Handlers, peers: &Peers) {
     let (peers, places) = (peers.clone(), Arc::new(Semaphore::new(MOST_DETOURS)));
     handlers.streamed(Method::Detour, move |_caller, mut messages: Messages| {
@@ -148,7 +150,7 @@ pub(crate) fn serve(handlers: &mut Handlers, peers: &Peers) {
     });
 }
 
-/// A connection to the node that the first message names.
+/// Connects to the node whose id is in the first message.
 async fn asked_for(peers: &Peers, messages: &mut Messages) -> Result<TcpStream, Refusal> {
     let first = timeout(PATIENCE, messages.next()).await.ok().flatten();
     let node: u64 = unpack(&first.ok_or_else(|| Refusal::malformed("no node was asked for"))??)?;

@@ -1,4 +1,4 @@
-//! Who is reached through another member, and who is not.
+//! Tests of detours through another member.
 
 use std::net::SocketAddr;
 
@@ -29,7 +29,7 @@ async fn member(cluster: &Cluster, node: u64, others: &[(u64, SocketAddr)]) -> S
     cluster.serve(node, handlers).await
 }
 
-/// Where connections are taken and nothing is ever said, as behind a line that is cut.
+/// A listener that accepts connections and never responds, like a node behind a partition.
 async fn silence() -> (TcpListener, SocketAddr) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
@@ -51,7 +51,7 @@ async fn a_node_that_only_others_reach_is_reached_through_them() {
     let seen = [(1, nowhere), (2, between.address()), (3, lost.address())];
     peers.seen_at(seen.iter().map(|(node, address)| (*node, address.to_string())).collect());
     let one = target(1, nowhere);
-    // It is the leader itself that answers, and it knows who asks.
+    // The leader itself responds, and sees the original caller.
     assert_eq!(ask(&peers, &one).await.unwrap(), "4");
 
     let large = |number: u8| Bytes::from(vec![number; 3 * MOST_BYTES + 1]);
@@ -59,7 +59,7 @@ async fn a_node_that_only_others_reach_is_reached_through_them() {
     let answers: Vec<_> = answers.map(|answer| answer.unwrap()).collect().await;
     assert!(answers == (0..50).map(large).collect::<Vec<_>>(), "all of it, in its order");
 
-    // Whoever is in between stops: what leads through it is cut, and nothing waits for ever.
+    // When the intermediate member stops, its detours close and no call hangs.
     between.stop().await;
     assert!(ask(&peers, &one).await.is_err());
 }

@@ -1,5 +1,5 @@
-//! Round trips to other nodes, measured by asking them for nothing. It also keeps the connection open on which votes are asked for:
-//! making one takes two round trips more.
+//! Measures round-trip times to other nodes with pings. The pings also keep the connection for vote requests open,
+//! which saves two round trips in an election.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -12,33 +12,33 @@ use tokio::time::Instant;
 
 use super::{CallError, Handlers, Method, Peers, Refusal, Target};
 
-/// A node that takes longer is not there.
+/// A node that takes longer to respond counts as unreachable.
 const PATIENCE: Duration = Duration::from_secs(2);
-/// The shortest of so many counts: the others waited for something else than the line.
+/// The minimum of this many samples is used, because higher samples include delays other than network latency.
 const SAMPLES: usize = 3;
-/// Nobody waits as for a longer line than consensus can work over.
+/// The highest round-trip time that Raft supports. Timeouts are never scaled beyond it.
 const LONGEST: Duration = Duration::from_millis(600);
 
-/// What was measured.
+/// The measured round-trip times.
 #[derive(Debug, Default)]
 pub struct Distances {
     samples: Mutex<BTreeMap<u64, VecDeque<Duration>>>,
-    /// Requests read it.
+    /// An atomic, because it is read on the request path.
     farthest_us: AtomicU64,
 }
 
 impl Distances {
-    /// The round trip to the farthest of the nodes that are measured.
+    /// Returns the round-trip time to the farthest measured node, capped at `MAX_RTT`.
     pub fn farthest(&self) -> Duration {
         Duration::from_micros(self.farthest_us.load(Ordering::Relaxed)).min(LONGEST)
     }
 
-    /// The round trip to a node when it last answered.
+    /// Returns the minimum of the latest samples for `node`.
     pub fn to(&self, node: u64) -> Option<Duration> {
         self.samples().get(&node)?.iter().min().copied()
     }
 
-    /// Takes a round of measurements, and forgets nodes that are not in it.
+    /// Records one round of samples, and removes the nodes that are not in it.
     fn note(&self, round: &BTreeMap<u64, Option<Duration>>) {
         let mut all = self.samples();
         all.retain(|node, _| round.contains_key(node));
@@ -57,21 +57,21 @@ impl Distances {
     }
 }
 
-/// Measures the way to each of these once.
+/// Pings each target once and records the round-trip times.
 pub(crate) async fn measure(peers: &Peers, targets: &[Target]) {
     let asked = targets.iter().map(|target| async { (target.node, ping(peers, target).await) });
     peers.distances().note(&join_all(asked).await.into_iter().collect());
 }
 
-/// How long a node takes to answer, if it does.
+/// Returns the round-trip time to a node, or `None` if it does not respond.
 pub(crate) async fn ping(peers: &Peers, target: &Target) -> Option<Duration> {
     let began = Instant::now();
     let answer = peers.call(target, Method::Ping, Bytes::new(), PATIENCE).await;
-    // An older version does not know the call, and takes as long to say so.
+    // Older versions do not support `Ping`, but their refusal takes just as long.
     matches!(answer, Ok(_) | Err(CallError::Refused(Refusal::NoSuchCall { .. }))).then(|| began.elapsed())
 }
 
-/// Answers those who measure.
+/// Registers the handler for pings.
 pub(crate) fn serve(handlers: &mut Handlers) {
     handlers.once(Method::Ping, |_caller, _nothing| async { Ok(Bytes::new()) });
 }

@@ -1,7 +1,7 @@
-//! What stands around every message: whose cluster, from whom, to whom, and which version.
+//! The envelope of RPCs: cluster id, sender, recipient and protocol version.
 //!
-//! A call carries one header, `tollgate-call-bin`; each message of it is one byte that says its version, and postcard.
-//! Both versions count on their own: the header must be readable to be refused.
+//! Each call has a `tollgate-call-bin` header. Each message is a version byte followed by postcard data. The header and
+//! the messages are versioned independently, because the header must be readable in order to refuse a call.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use serde::Serialize;
@@ -11,17 +11,17 @@ use tonic::metadata::{MetadataMap, MetadataValue};
 use super::refusal::Refusal;
 use crate::identity::ClusterId;
 
-/// The version of a call's header.
+/// The version of the call header.
 const CALL: u8 = 1;
-/// The version of the messages.
+/// The version of the message encoding.
 const BODY: u8 = 1;
 const HEADER: &str = "tollgate-call-bin";
-/// Beside it in calls to a region's group: its number.
+/// An additional header in calls to a regional group. Its value is the group number.
 pub(super) const GROUP: &str = "tollgate-group";
-/// Version, cluster, from, to.
+/// The header length: version, cluster id, sender and recipient.
 const LENGTH: usize = 1 + 16 + 8 + 8;
 
-/// Who calls whom.
+/// The call header: cluster, sender and recipient.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Call {
     pub(crate) cluster: ClusterId,
@@ -30,7 +30,7 @@ pub(crate) struct Call {
 }
 
 impl Call {
-    /// The header as it is sent.
+    /// Encodes the header into gRPC metadata.
     pub(crate) fn write(&self, headers: &mut MetadataMap) {
         let mut bytes = BytesMut::with_capacity(LENGTH);
         bytes.put_u8(CALL);
@@ -40,7 +40,7 @@ impl Call {
         headers.insert_bin(HEADER, MetadataValue::from_bytes(&bytes));
     }
 
-    /// The header as it came.
+    /// Decodes the header from gRPC metadata.
     pub(crate) fn read(headers: &MetadataMap) -> Result<Self, Refusal> {
         let header = headers
             .get_bin(HEADER)
@@ -55,23 +55,23 @@ impl Call {
         let fixed: &[u8; LENGTH] = bytes.as_ref().try_into().map_err(|_| {
             Refusal::malformed(format!("header `{HEADER}`: expected {LENGTH} bytes, {} came", bytes.len()))
         })?;
-        let (cluster, nodes) = fixed[1..].split_first_chunk::<16>().expect("32 bytes are more than 16");
+        let (cluster, nodes) = fixed[1..].split_first_chunk::<16>().expect("the slice has 32 bytes");
         let (from, to) = nodes.split_at(8);
-        let number = |bytes: &[u8]| u64::from_be_bytes(bytes.try_into().expect("half of 16 bytes"));
+        let number = |bytes: &[u8]| u64::from_be_bytes(bytes.try_into().expect("the slice has 8 bytes"));
         let cluster = ClusterId::from_bytes(*cluster)
             .ok_or_else(|| Refusal::malformed(format!("header `{HEADER}` names no cluster")))?;
         Ok(Self { cluster, from: number(from), to: number(to) })
     }
 }
 
-/// A message as it is sent.
+/// Encodes a message.
 pub(crate) fn pack<T: Serialize>(message: &T) -> Bytes {
     postcard::to_extend(message, vec![BODY])
-        .expect("messages have known lengths and nothing that can't be written")
+        .expect("postcard can serialize every message type")
         .into()
 }
 
-/// A message as it came.
+/// Decodes a message.
 pub(crate) fn unpack<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Refusal> {
     match bytes.split_first() {
         Some((&BODY, body)) => match postcard::take_from_bytes(body) {

@@ -1,4 +1,4 @@
-//! Between a peer's connection and the handlers: who calls, whom, what, and with which limits.
+//! The gRPC service for peers: authorizes each call, applies its limits and dispatches it to a handler.
 
 use std::convert::Infallible;
 use std::fmt;
@@ -25,7 +25,7 @@ use super::method::{MOST_ANSWER_BYTES, Method};
 use super::refusal::Refusal;
 use super::tls::Keys;
 
-/// The peers' service.
+/// The gRPC service for authenticated nodes.
 #[derive(Clone)]
 pub(super) struct Gate {
     pub(super) keys: Keys,
@@ -87,7 +87,8 @@ impl Gate {
         Ok(group.and_then(|group: u32| groups.get(&group)).ok_or_else(none)?.of(method).cloned())
     }
 
-    /// What is called, and by whom.
+    /// Checks the call header against the caller's certificate and this node's identity. Returns the method and the
+    /// caller.
     fn pass(&self, request: &http::Request<Body>) -> Result<(Method, Caller), Refusal> {
         let name = request.extensions().get::<Visitor>().and_then(|visitor| visitor.name);
         let name = name.ok_or_else(|| Refusal::failed("expected a node's certificate, there is none"))?;
@@ -160,7 +161,7 @@ impl StreamingService<Bytes> for Bidirectional {
     }
 }
 
-/// What the caller says; its last item is a refusal unless it ended as it should.
+/// Wraps the caller's messages in an optional idle timeout. An error or a timeout ends the stream with a refusal.
 fn heard(messages: Streaming<Bytes>, most_silence: Option<Duration>) -> Messages {
     Box::pin(stream::unfold(Some(messages), move |messages| async move {
         let mut messages = messages?;

@@ -1,4 +1,4 @@
-//! What answers the calls: a table that others fill, so that nothing here depends on them.
+//! The table of RPC handlers. Other modules register their handlers here, so the transport does not depend on them.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -12,37 +12,37 @@ use futures_util::Stream;
 use super::Method;
 use super::refusal::Refusal;
 
-/// Who calls, proven by its certificate.
+/// The calling node, authenticated by its certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Caller {
-    /// Its Raft id.
+    /// The caller's node id.
     pub node: u64,
 }
 
-/// Says whether a node is (still) one of the cluster.
+/// Returns whether a node is still a member of the cluster.
 pub type Belongs = Arc<dyn Fn(u64) -> bool + Send + Sync>;
-/// Something later.
+/// The future that a handler returns.
 pub type Later<T> = Pin<Box<dyn Future<Output = Result<T, Refusal>> + Send>>;
-/// Messages one after the other. The first refusal is the last item.
+/// A stream of messages that ends after the first refusal.
 pub type Messages<T = Bytes> = Pin<Box<dyn Stream<Item = Result<T, Refusal>> + Send>>;
 
 pub(crate) type Once = Arc<dyn Fn(Caller, Bytes) -> Later<Bytes> + Send + Sync>;
 pub(crate) type Streamed = Arc<dyn Fn(Caller, Messages) -> Later<Messages> + Send + Sync>;
 
-/// What answers a call.
+/// The handler of one RPC method.
 #[derive(Clone)]
 pub(crate) enum Handler {
-    /// One message, one answer.
+    /// One request and one response.
     Once(Once),
-    /// Many and many.
+    /// A bidirectional stream.
     Streamed(Streamed),
 }
 
-/// Handlers by call. A call without one is refused.
+/// The handlers by method. A call to a method without a handler is refused.
 #[derive(Clone, Default)]
 pub struct Handlers(BTreeMap<Method, Handler>, GroupHandlers);
 
-/// Those of regions' groups, which come and go while the server runs. Clones are the same.
+/// The handlers of regional groups, which are added and removed while the server runs. Clones share the table.
 #[derive(Clone, Default)]
 pub(crate) struct GroupHandlers(Arc<Mutex<BTreeMap<u32, Handlers>>>);
 
@@ -53,7 +53,7 @@ impl GroupHandlers {
 }
 
 impl Handlers {
-    /// `answer` takes one message and gives one.
+    /// Registers a unary handler.
     pub(crate) fn once<F, L>(&mut self, method: Method, answer: F)
     where
         F: Fn(Caller, Bytes) -> L + Send + Sync + 'static,
@@ -63,7 +63,7 @@ impl Handlers {
         self.0.insert(method, Handler::Once(Arc::new(boxed)));
     }
 
-    /// `answer` takes a stream of messages and gives one.
+    /// Registers a bidirectional streaming handler.
     pub(crate) fn streamed<F, L>(&mut self, method: Method, answer: F)
     where
         F: Fn(Caller, Messages) -> L + Send + Sync + 'static,

@@ -1,5 +1,5 @@
-//! Connections as they come: bounded in number and in the time that a handshake may take, led to the peers' server or to
-//! the reception by what their hello says.
+//! Accepts connections on the cluster port. Limits their number and the handshake time, and routes each connection to
+//! the peer service or the join service by its ALPN protocol.
 
 use std::io;
 use std::net::SocketAddr;
@@ -22,38 +22,38 @@ use super::tls::{JOINERS, Keys};
 use super::verify::explained;
 use crate::identity::{NodeName, cluster_asked_for};
 
-/// Open connections of nodes, with handshakes: 1,000 nodes have at most four each.
+/// Maximum number of peer connections, including handshakes. Enough for 1,000 nodes with four connections each.
 const MOST_PEERS: usize = 4096;
-/// Open connections of newcomers.
+/// Maximum number of connections from joining nodes.
 const MOST_JOINERS: usize = 16;
 const HANDSHAKE: Duration = Duration::from_secs(10);
-/// How long to wait after an accept that failed, most likely for want of file descriptors.
+/// Delay after a failed `accept`, which usually means that the process is out of file descriptors.
 const AFTER_FAILURE: Duration = Duration::from_millis(100);
 
 /// An established connection.
 pub(super) struct Link {
     stream: TlsStream<TcpStream>,
     visitor: Visitor,
-    /// Ends with the server: whatever is still spoken then is cut.
+    /// Completes when the server stops, which aborts the connection.
     stopped: Pin<Box<dyn Future<Output = ()> + Send>>,
     _place: OwnedSemaphorePermit,
 }
 
-/// Who is on the other side.
+/// The remote end of a connection.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Visitor {
     pub(super) address: SocketAddr,
-    /// A node's proven name; a newcomer has none.
+    /// The name in the peer's certificate. A joining node has none.
     pub(super) name: Option<NodeName>,
 }
 
-/// Where connections are led.
+/// The queues that pass established connections to the two services.
 pub(super) struct Doors {
     pub(super) peers: mpsc::Sender<Link>,
     pub(super) joiners: mpsc::Sender<Link>,
 }
 
-/// Accepts until `stop` says so.
+/// Accepts connections until `stop` becomes `true`.
 pub(super) async fn accept(listener: TcpListener, keys: Keys, doors: Doors, stop: watch::Receiver<bool>) {
     let porter = Arc::new(Porter {
         keys,
@@ -71,14 +71,14 @@ pub(super) async fn accept(listener: TcpListener, keys: Keys, doors: Doors, stop
             accepted = listener.accept() => match accepted {
                 Ok((stream, address)) => {
                     let Ok(place) = Arc::clone(&porter.peers).try_acquire_owned() else {
-                        tracing::warn!(%address, "connection refused: there are {MOST_PEERS} already");
+                        tracing::warn!(%address, "connection refused: the limit of {MOST_PEERS} is reached");
                         continue;
                     };
                     let porter = Arc::clone(&porter);
                     handshakes.spawn(async move { porter.receive(stream, address, place).await });
                 }
                 Err(error) => {
-                    tracing::warn!(%error, "can't accept a connection of a node");
+                    tracing::warn!(%error, "cannot accept a connection on the cluster port");
                     sleep(AFTER_FAILURE).await;
                 }
             }
@@ -87,7 +87,7 @@ pub(super) async fn accept(listener: TcpListener, keys: Keys, doors: Doors, stop
 }
 
 async fn ended(mut stop: watch::Receiver<bool>) {
-    // An error means that the server is gone, too.
+    // An error means that the server was dropped, which also counts as a stop.
     let _stopped = stop.wait_for(|stop| *stop).await;
 }
 
@@ -106,10 +106,10 @@ impl Porter {
         let problem = match outcome {
             Ok(Ok(())) => return,
             Ok(Err(error)) => explained(&error),
-            Err(_elapsed) => format!("no handshake within {HANDSHAKE:?}"),
+            Err(_elapsed) => format!("the TLS handshake timed out after {HANDSHAKE:?}"),
         };
         metrics::counter!("tollgate_cluster_handshakes_failed_total").increment(1);
-        tracing::warn!(%address, problem, "a connection to the cluster's port was not taken");
+        tracing::warn!(%address, problem, "a connection to the cluster port was rejected");
     }
 
     async fn greet(
@@ -125,7 +125,7 @@ impl Porter {
         let asked = hello.server_name().and_then(cluster_asked_for);
         if let Some(asked) = asked.filter(|asked| *asked != tls.name.cluster) {
             let here = tls.name;
-            tracing::warn!(%address, "somebody looks for cluster {asked} here; this is {here}");
+            tracing::warn!(%address, "a client requested cluster {asked}, but this is {here}");
         }
         let joins = hello.alpn().is_some_and(|mut protocols| protocols.any(|protocol| protocol == JOINERS));
         if !joins {
@@ -135,7 +135,7 @@ impl Porter {
         }
         let seat = Arc::clone(&self.joiners).try_acquire_owned();
         let seat =
-            seat.map_err(|_| io::Error::other(format!("{MOST_JOINERS} newcomers are here already")))?;
+            seat.map_err(|_| io::Error::other(format!("{MOST_JOINERS} nodes are already joining")))?;
         let config: Arc<ServerConfig> = Arc::clone(&tls.joiners);
         let link = self.link(start.into_stream(config).await?, address, seat)?;
         led(&self.doors.joiners, link).await
@@ -155,7 +155,7 @@ impl Porter {
 }
 
 async fn led(door: &mpsc::Sender<Link>, link: Link) -> io::Result<()> {
-    door.send(link).await.map_err(|_| io::Error::other("the server stops"))
+    door.send(link).await.map_err(|_| io::Error::other("the server is stopping"))
 }
 
 impl Connected for Link {
@@ -169,7 +169,7 @@ impl Connected for Link {
 impl Link {
     fn poll_stopped(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
         match self.stopped.as_mut().poll(cx) {
-            Poll::Ready(()) => Err(io::Error::new(io::ErrorKind::ConnectionAborted, "the server stops")),
+            Poll::Ready(()) => Err(io::Error::new(io::ErrorKind::ConnectionAborted, "the server is stopping")),
             Poll::Pending => Ok(()),
         }
     }
@@ -181,7 +181,7 @@ impl AsyncRead for Link {
         cx: &mut Context<'_>,
         into: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        // Whoever serves a connection always reads from it, so this is where its end is noticed.
+        // The server always has a read pending on a connection, so checking for shutdown here is enough.
         if let Err(stopped) = self.poll_stopped(cx) {
             return Poll::Ready(Err(stopped));
         }

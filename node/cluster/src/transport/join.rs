@@ -1,4 +1,4 @@
-//! A newcomer's side of joining.
+//! The client side of joining a cluster.
 
 use std::collections::BTreeSet;
 use std::future::{Ready, ready};
@@ -36,13 +36,13 @@ use crate::identity::token::JoinToken;
 use crate::identity::{Admission, Admitted, Newcomer, reception};
 use crate::state::nodes::Member;
 
-/// One node asked. Longer than it may take to answer.
+/// Timeout of a join attempt at one node. Longer than the server's own timeout.
 const ATTEMPT: Duration = Duration::from_secs(35);
-/// Who serves has shown who it is by then. Who is only starting takes connections, and says nothing.
+/// Timeout for connecting, including TLS. A node that is still starting accepts TCP connections but does not respond.
 const HANDSHAKE: Duration = Duration::from_secs(5);
 
-/// Asks one node after the other to be let in, at all addresses that their names have now, until one does. What is certain
-/// (the token is wrong) is not asked twice.
+/// Tries to join at each address that the names in `addresses` resolve to, until a node admits this one. Stops at once
+/// if the token is rejected.
 pub async fn join(
     addresses: &[String],
     token: &JoinToken,
@@ -71,7 +71,7 @@ pub async fn join(
             }
             Err(Unasked::Again(error)) => error,
         };
-        tracing::warn!(address, "was not let in: {error}");
+        tracing::warn!(address, "join attempt failed: {error}");
         tried.push((address.clone(), error));
     }
     Err(match tried.pop() {
@@ -82,13 +82,14 @@ pub async fn join(
     })
 }
 
-/// Every address, of a name that has several, in their order. Not the newcomer's own: a name may stand for all nodes.
+/// Resolves the names to all their addresses, in order. Excludes this node's own address, because one name may cover
+/// all nodes.
 async fn places(names: &[String], own: &str) -> Vec<String> {
     let (mut places, mut seen) = (Vec::new(), BTreeSet::new());
     for name in names {
         let found = match lookup_host(name).await {
             Ok(found) => found.map(|address| address.to_string()).collect(),
-            // Asked all the same: that says why not.
+            // Keep the name, so that the connection attempt reports the lookup error.
             Err(_) => vec![name.clone()],
         };
         places.extend(found.into_iter().filter(|place| place != own && seen.insert(place.clone())));
@@ -96,11 +97,11 @@ async fn places(names: &[String], own: &str) -> Vec<String> {
     places
 }
 
-/// Why there was no admission.
+/// Why a join attempt at one address failed.
 enum Unasked {
-    /// Later, or elsewhere, there may be one.
+    /// The call failed. A later attempt or another node may succeed.
     Again(CallError),
-    /// Who answers there is not of the token's cluster.
+    /// The peer does not belong to the token's cluster.
     Another(String),
 }
 
@@ -131,7 +132,7 @@ async fn ask(address: &str, token: &JoinToken, message: &JoinRequest) -> Result<
     Ok(unpack(&answer).map_err(|why| CallError::Broken { why: why.to_string() })?)
 }
 
-/// A connection that is made already: there is one for the first dial, and none for another.
+/// A connector that returns an established connection once, and fails on a reconnect.
 struct Made(Option<TlsStream<TcpStream>>);
 
 impl Service<Uri> for Made {
@@ -158,8 +159,8 @@ fn config(token: &JoinToken) -> ClientConfig {
     };
     let mut config = ClientConfig::builder_with_provider(Arc::clone(&provider))
         .with_protocol_versions(&[&TLS13])
-        .expect("ring has suites for TLS 1.3")
-        // "dangerous" because the verifier is ours: the token says whom to trust.
+        .expect("ring supports TLS 1.3")
+        // rustls requires `dangerous` for any custom verifier. This one trusts the CA that the token names.
         .dangerous()
         .with_custom_certificate_verifier(Verifier::new(named, provider))
         .with_no_client_auth();
@@ -168,35 +169,35 @@ fn config(token: &JoinToken) -> ClientConfig {
     config
 }
 
-/// Why a node did not get in.
+/// Why a node could not join the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum JoinError {
-    /// The cluster does not take the token.
-    #[error("{address} does not let this node join: {why}")]
+    /// The cluster rejected the token.
+    #[error("{address} refused to let this node join: {why}")]
     Barred {
-        /// Who said so.
+        /// The node that rejected the token.
         address: String,
-        /// Why not.
+        /// The reason for the rejection.
         why: String,
     },
-    /// Whoever answers is not of the token's cluster.
+    /// The peers at all addresses belong to a different cluster than the token.
     #[error("expected a node of the join token's cluster at {address}: {why}")]
     Another {
-        /// Which one.
+        /// The last address that was tried.
         address: String,
-        /// How that is known.
+        /// The TLS error.
         why: String,
     },
-    /// The cluster gave something else than what was asked for.
-    #[error("the answer to joining can't be taken: {why}")]
+    /// The join response does not match the request.
+    #[error("invalid join response: {why}")]
     Misled {
-        /// What.
+        /// What is wrong with the response.
         why: String,
     },
-    /// Nobody could be asked. It may be tried again.
-    #[error("no node could be asked to join:{}", list_failures(.tried))]
+    /// No node could serve the request. The caller may retry.
+    #[error("cannot join through any node:{}", list_failures(.tried))]
     Nobody {
-        /// Who, and what happened.
+        /// Each address with its error.
         tried: Vec<(String, CallError)>,
     },
 }

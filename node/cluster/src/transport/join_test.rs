@@ -1,4 +1,4 @@
-//! Who is let in, and what newcomers can do before they are.
+//! Tests of joining: which nodes are admitted, and what a node can call before that.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -19,7 +19,7 @@ use crate::identity::home::Home;
 use crate::identity::secret::ClusterSecret;
 use crate::identity::token::TokenHash;
 
-/// A cluster that lets nodes in.
+/// A cluster that accepts joins.
 struct Open {
     cluster: Cluster,
     secret: ClusterSecret,
@@ -34,7 +34,7 @@ impl Open {
         let token = JoinToken::new(cluster.id, cluster.authority.fingerprint(), expires);
         let (hash, registered) = (Arc::new(Mutex::new(token.hash())), Arc::default());
         let secret = ClusterSecret::random();
-        let batcher = Batcher {
+        let credentials = Batcher {
             token: token.hash(),
             authority: Arc::clone(&cluster.authority),
             secret: secret.clone(),
@@ -42,7 +42,7 @@ impl Open {
         let reception = Reception {
             batcher: {
                 let hash = Arc::clone(&hash);
-                Arc::new(move || Ok(Batcher { token: *hash.lock().unwrap(), ..batcher.clone() }))
+                Arc::new(move || Ok(Batcher { token: *hash.lock().unwrap(), ..credentials.clone() }))
             },
             register: {
                 let registered: Arc<Mutex<BTreeMap<_, _>>> = Arc::clone(&registered);
@@ -83,7 +83,7 @@ async fn who_has_the_token_becomes_a_node() {
     let (_data, folder) = empty();
     let newcomer = Newcomer::of(&folder).unwrap();
     let admitted = join(&open.addresses(), &token, newcomer, member()).await.unwrap();
-    // The answer was lost, says the newcomer: it is the same one.
+    // A retry after a lost response gets the same node id.
     let again = join(&open.addresses(), &token, Newcomer::of(&folder).unwrap(), member()).await.unwrap();
     assert_eq!(again.name(), admitted.name());
     assert_eq!(open.registered.lock().unwrap().len(), 1);
@@ -109,10 +109,10 @@ async fn who_has_not_is_refused_with_a_reason() {
     #[rustfmt::skip]
     let cases = [
         // whom    token      expected                      why
-        (&open, &guessed,  "not the cluster's"),          // another secret
+        (&open, &guessed,  "not valid for this cluster"), // another secret
         (&past, &expired,  "expired"),                    // right, but too late
         (&open, &foreign,  another.as_str()),             // the token of another cluster
-        (&open, &misled,   "it says that it is node 1"),  // an authority that the token does not name
+        (&open, &misled,   "the peer claims to be node 1"), // an authority that the token does not name
         (&other, &token,   "another cluster"),            // another cluster at that address
     ];
     for (whom, token, expected) in cases {
@@ -162,7 +162,7 @@ async fn a_newcomer_can_do_nothing_but_join() {
     let expected = Refusal::NoSuchCall { path: Method::ReadIndex.path().to_owned() };
     assert_eq!(Refusal::from_status(&status), Some(expected));
 
-    // Without the word that it comes to join, it needs a certificate.
+    // Without the join ALPN protocol, a client certificate is required.
     let mut roots = rustls::RootCertStore::empty();
     roots.add(open.cluster.authority.certificate().clone()).unwrap();
     let verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider()).build().unwrap();
@@ -175,7 +175,7 @@ async fn a_newcomer_can_do_nothing_but_join() {
     for protocols in [vec![], vec![b"tollgate/1".to_vec()]] {
         config.alpn_protocols = protocols;
         let stream = connect(&open.addresses()[0], name.server_name(), Arc::new(config.clone())).await;
-        // TLS 1.3 tells a client so only after its own part of the handshake.
+        // In TLS 1.3, the client learns this only after it has finished its part of the handshake.
         let mut stream = stream.unwrap();
         let error = stream.read(&mut [0; 1]).await.unwrap_err();
         assert!(error.to_string().contains("CertificateRequired"), "{error}");
@@ -185,7 +185,7 @@ async fn a_newcomer_can_do_nothing_but_join() {
 #[tokio::test]
 async fn who_takes_connections_and_says_nothing_is_passed_over() {
     let (open, token) = Open::with(None).await;
-    // Another newcomer: its door is open, and nobody serves there yet.
+    // Another joining node: its port is bound, but not served yet.
     let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let mut addresses = vec![silent.local_addr().unwrap().to_string()];
     addresses.extend(open.addresses());
@@ -201,6 +201,6 @@ async fn every_address_is_asked_once_but_ones_own() {
     let names = ["127.0.0.1:7", "localhost:7", "127.0.0.1:8", "no-such-name.invalid:7"].map(str::to_owned);
     let found = places(&names, "127.0.0.1:8").await;
     let four: Vec<&str> = found.iter().map(String::as_str).filter(|place| !place.starts_with('[')).collect();
-    // A name without addresses is asked all the same, which says why not.
+    // A name that does not resolve is kept, so that the connection attempt reports the error.
     assert_eq!(four, ["127.0.0.1:7", "no-such-name.invalid:7"]);
 }

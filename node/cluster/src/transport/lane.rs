@@ -1,9 +1,10 @@
-//! Where a call goes, and on which connection.
+//! The destination of a call: a node and one of its connections.
 
-/// Connections to one node. What is large or slow has its own, so that nothing waits behind it that keeps a leader in office.
+/// One of the separate connections to a node. Large or slow traffic has its own connections, so that it cannot delay
+/// heartbeats and cause an election.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Lane {
-    /// Entries of the log.
+    /// Log entries.
     Log,
     /// Heartbeats and votes.
     Heartbeat,
@@ -16,10 +17,10 @@ pub enum Lane {
 /// A node to call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Target {
-    /// Its Raft id: what its certificate must say.
+    /// The node id, which the peer's certificate must contain.
     pub node: u64,
-    /// `host:port`. The host is looked up at each connect.
+    /// `host:port`. The host is resolved for each new connection.
     pub address: String,
-    /// On which connection.
+    /// The connection to use.
     pub lane: Lane,
 }

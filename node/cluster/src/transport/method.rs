@@ -1,4 +1,4 @@
-//! Every call that a node takes, with its limits. A call that is not here does not exist.
+//! All RPC methods between nodes, with their limits.
 
 use std::time::Duration;
 
@@ -6,49 +6,49 @@ use tollgate_ratelimit::wire::MOST_COMMAND_BYTES;
 
 use super::detour::MOST_BYTES as MOST_DETOUR_BYTES;
 
-/// A call between nodes.
+/// An RPC method between nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Method {
-    /// Entries of the log, as a stream: many on the way at once, answered in order.
+    /// A stream of pipelined log entries, acknowledged in order.
     Append,
-    /// Entries of the log, once: a heartbeat.
+    /// A single `AppendEntries` request, used for heartbeats.
     AppendOnce,
-    /// A candidate asks for a vote.
+    /// A candidate requests a vote.
     Vote,
-    /// A node asks whether it would be voted for.
+    /// A node checks whether it could win an election.
     PreVote,
-    /// A snapshot in one go, from or to an older version.
+    /// A non-resumable snapshot transfer, from or to an older version.
     Snapshot,
-    /// The leader asks another node to take over.
+    /// The leader transfers leadership to another node.
     TransferLeader,
-    /// A proposal for the leader.
+    /// A proposal forwarded to the leader.
     Write,
-    /// How far the leader is: what a follower has to have applied before it may answer.
+    /// Returns the log id that a follower must apply before it serves a linearizable read.
     ReadIndex,
-    /// Batches up, answers and nudges down.
+    /// A wallet's stream: batches to the leader, responses and notifications back.
     Wallet,
-    /// A question to what only that node knows.
+    /// A query for a node's local data.
     Inquire,
-    /// A way to another node, for one that does not reach it.
+    /// A tunnel to a node that the caller cannot reach directly.
     Detour,
-    /// Nothing, and back: how far a node is.
+    /// An empty call that measures the round-trip time.
     Ping,
     /// The leader tells a follower that it needs a snapshot.
     Offer,
-    /// A snapshot's parts, from some part on.
+    /// Downloads a snapshot, starting at a given chunk.
     Fetch,
 }
 
-/// The call of those who have no certificate yet.
+/// The path of the join RPC, the only one that needs no client certificate.
 pub(crate) const JOIN: &str = "/tollgate.Join/Join";
-/// No newcomer has more to say.
+/// Maximum size of a join request.
 pub(crate) const MOST_JOIN_BYTES: usize = 8 << 10;
-/// The largest message of all: an answer to the largest command, and a little around it.
+/// Maximum size of any response: the response to the largest command, plus framing.
 pub(crate) const MOST_ANSWER_BYTES: usize = tollgate_ratelimit::wire::MOST_ANSWER_BYTES + SLACK;
 
 const KIB: usize = 1 << 10;
 const MIB: usize = 1 << 20;
-/// What stands around the largest of what is carried.
+/// Allowance for the framing around the largest payload.
 const SLACK: usize = 64 * KIB;
 
 impl Method {
@@ -69,12 +69,12 @@ impl Method {
         Self::Fetch,
     ];
 
-    /// What is behind this path.
+    /// Returns the method with this gRPC path.
     pub(crate) fn at(path: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|method| method.path() == path)
     }
 
-    /// gRPC's path, and the name in logs and metrics.
+    /// Returns the gRPC path, which is also the method's name in logs and metrics.
     pub fn path(self) -> &'static str {
         match self {
             Self::Append => "/tollgate.Raft/Append",
@@ -94,10 +94,10 @@ impl Method {
         }
     }
 
-    /// The largest message that goes up.
+    /// Maximum size of a request message.
     pub(crate) fn most_bytes(self) -> usize {
         match self {
-            // At least one entry always fits: none is larger than a command.
+            // At least one entry always fits, because no entry is larger than a command.
             Self::Append | Self::AppendOnce => 32 * MIB,
             Self::Vote
             | Self::PreVote
@@ -111,7 +111,7 @@ impl Method {
         }
     }
 
-    /// How long the answer to one message may take. The caller's own deadline is often shorter.
+    /// The server-side timeout for one response. The caller's own timeout is often shorter.
     pub(crate) fn deadline(self) -> Duration {
         match self {
             Self::Vote
@@ -128,8 +128,8 @@ impl Method {
         }
     }
 
-    /// How long a stream may be silent in the middle. None where silence means that there is nothing to say; pings of the
-    /// connection tell it from a partition.
+    /// Maximum time between two messages of a stream. `None` for streams that may be idle; HTTP/2 pings detect a
+    /// partition there.
     pub(crate) fn most_silence(self) -> Option<Duration> {
         match self {
             Self::Snapshot | Self::Fetch => Some(Duration::from_secs(30)),

@@ -1,20 +1,22 @@
-//! How nodes speak: gRPC over mutual TLS 1.3 on the cluster's port, with bodies of our own.
+//! The transport between nodes: gRPC over mutual TLS 1.3 on the cluster port, with a custom message encoding.
 //!
 //! ```text
-//!           ┌ ALPN tollgate-join/1 ─▶ reception ─▶ Join               no certificate yet: a token, and nothing but this
+//!           ┌ ALPN tollgate-join/1 ─▶ join service ─▶ Join       authenticated by the join token; no other RPC
 //!  accept ──┤
-//!           └ ALPN tollgate/1 ──────▶ gate ─▶ handler of the call     a node's certificate, checked against what the call
-//!                                                                     claims: cluster, from, to
+//!           └ ALPN tollgate/1 ──────▶ peer service ─▶ handler    authenticated by the node's certificate, which is
+//!                                                                checked against the call header
 //! ```
 //!
-//! 1. Nobody without a certificate of this cluster reaches a handler.
-//! 2. Every call names the cluster, its sender and its target, and is refused if one of them is wrong: addresses change hands.
-//! 3. Everything has a bound: connections, streams on one, the size of messages, the time of handshakes and answers. What a
-//!    silent partition leaves open, pings close.
-//! 4. Who can't be reached directly is reached through another member ([`detour`]), end to end under the same TLS.
-//! 5. A call that failed says whether it may have been done: a refusal and a failed dial mean no.
+//! 1. Only a caller with a certificate of this cluster reaches a handler.
+//! 2. Every call names the cluster, the sender and the recipient. It is refused if any of them is wrong, because an
+//!    address can be reassigned to another node.
+//! 3. Connections, streams per connection, message sizes, handshakes and response times all have limits. HTTP/2 pings
+//!    close connections that a silent partition leaves open.
+//! 4. A node that is not directly reachable is reached through another member ([`detour`]), with end-to-end TLS.
+//! 5. An error tells whether the call may have taken effect. After a connection error, or any refusal other than
+//!    `OutcomeUnknown`, it has not.
 //!
-//! What is carried is bytes here; the folder `raft` knows what they mean.
+//! This module treats Raft messages as bytes. The `raft` module encodes and decodes them.
 
 pub mod call;
 mod client;

@@ -1,9 +1,9 @@
-//! Where newcomers are received. They have no certificate, so there is one call, small and slow connections are cut soon,
-//! and nothing of the cluster is told before the token was right.
+//! The server side of joining a cluster. Joining nodes have no certificate, so the service has a single RPC with a
+//! small size limit, closes slow connections, and reveals nothing about the cluster until the token is verified.
 //!
-//! A newcomer shows its token's secret itself: it knows by the authority's fingerprint that it speaks to the cluster, and
-//! the cluster keeps only a hash, so that who reads its state still can't join. That it holds the key to which its
-//! certificate is made is not proven: a certificate to a key of somebody else is of no use to it.
+//! The joining node sends the token's secret itself, after it has authenticated the cluster by the CA fingerprint. The
+//! cluster stores only a hash, so reading its state is not enough to join. The node need not prove possession of its
+//! private key, because a certificate for someone else's key is useless to it.
 
 use std::convert::Infallible;
 use std::fmt;
@@ -34,39 +34,39 @@ use crate::identity::secret::ClusterSecret;
 use crate::identity::token::{Pass, TokenHash};
 use crate::state::nodes::Member;
 
-/// How long the cluster may take to let a newcomer in.
+/// Timeout for serving a join request.
 const DEADLINE: Duration = Duration::from_secs(30);
 
-/// Lets newcomers in.
+/// The callbacks that the join service needs from the node.
 #[derive(Clone)]
 pub struct Reception {
-    /// What it takes now. Refuses while this node can't, for it has not yet caught up.
+    /// Returns the current join credentials. Fails until this node has caught up with the cluster.
     pub batcher: Arc<dyn Fn() -> Result<Batcher, Refusal> + Send + Sync>,
-    /// Gives an applicant its id, by a proposal to the leader. Asked twice with the same request, the same id.
+    /// Assigns a node id through a proposal to the leader. A repeated request gets the same id.
     pub register: Arc<dyn Fn(Applicant) -> Later<u64> + Send + Sync>,
 }
 
-/// What it takes to let somebody in.
+/// The credentials needed to admit a joining node.
 #[derive(Clone, Debug)]
 pub struct Batcher {
-    /// Of the token in force.
+    /// The hash of the current join token.
     pub token: TokenHash,
-    /// Signs certificates.
+    /// The CA that signs node certificates.
     pub authority: Arc<Authority>,
-    /// What only nodes know.
+    /// The secret that all nodes of the cluster share.
     pub secret: ClusterSecret,
 }
 
-/// Somebody with a right token.
+/// A joining node whose token is valid.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Applicant {
-    /// Random; asked again, the same.
+    /// A random request id, which stays the same across retries.
     pub request: [u8; 16],
-    /// What it says of itself.
+    /// The node's name, address, region and zone.
     pub member: Member,
 }
 
-/// What a newcomer says.
+/// The request of the join RPC.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct JoinRequest {
     pub(super) pass: Pass,
@@ -75,7 +75,7 @@ pub(super) struct JoinRequest {
     pub(super) member: Member,
 }
 
-/// The newcomers' service.
+/// The gRPC service for joining nodes.
 #[derive(Clone)]
 pub(super) struct Door {
     pub(super) keys: Keys,
@@ -117,8 +117,8 @@ impl UnaryService<Bytes> for Door {
                 Err(Refusal::OutcomeUnknown { why: format!("no id within {DEADLINE:?}") })
             });
             match &admitted {
-                Ok(admission) => tracing::info!(?address, "let node {} into the cluster", admission.node),
-                Err(refusal) => tracing::warn!(?address, "did not let a newcomer in: {refusal}"),
+                Ok(admission) => tracing::info!(?address, "admitted node {} to the cluster", admission.node),
+                Err(refusal) => tracing::warn!(?address, "refused a join request: {refusal}"),
             }
             admitted.map(|admission| Response::new(pack(&admission))).map_err(|refusal| refusal.status())
         })
@@ -142,6 +142,6 @@ impl Door {
 
 impl fmt::Debug for Reception {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Reception(..)")
+        f.write_str("JoinHooks(..)")
     }
 }

@@ -1,4 +1,4 @@
-//! The ways to say no between nodes: one list, told by the server and read by the client.
+//! The errors that a node returns to another node, and their mapping to gRPC statuses.
 
 use std::fmt;
 
@@ -10,100 +10,100 @@ use crate::identity::ClusterId;
 use crate::identity::token::Barred;
 use crate::state::nodes::Member;
 
-/// Why a node did not do what it was asked.
+/// Why a node refused or failed a call.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Refusal {
-    /// The caller is of another cluster, or takes this for one.
+    /// The call is addressed to another cluster.
     #[error("this is a node of cluster {here}, the call is for cluster {asked}")]
     OtherCluster {
-        /// The one that this node belongs to.
+        /// This node's cluster.
         here: ClusterId,
-        /// The one that the call names.
+        /// The cluster in the call header.
         asked: ClusterId,
     },
-    /// Another node was meant: the address is somebody else's now.
+    /// The call is addressed to another node, which probably had this address before.
     #[error("this is node {here}, the call is for node {asked}")]
     OtherNode {
-        /// Who this is.
+        /// This node's id.
         here: u64,
-        /// Who was meant.
+        /// The recipient in the call header.
         asked: u64,
     },
-    /// The caller's certificate is another node's than the call claims.
+    /// The sender in the call does not match the caller's certificate.
     #[error("the call claims to be from node {claimed}, the certificate is node {certificate}'s")]
     NotYourName {
-        /// Whose certificate it is.
+        /// The node id in the certificate.
         certificate: u64,
-        /// Whom the call claims to be from.
+        /// The sender in the call.
         claimed: u64,
     },
-    /// The caller was forgotten: it must come back as a new node.
+    /// The caller was removed from the cluster and must join again as a new node.
     #[error("node {node} was forgotten: it has to join again, as a new node with an empty data folder")]
     Forgotten {
-        /// Its id.
+        /// The caller's id.
         node: u64,
     },
-    /// The pass lets nobody in.
+    /// The join token was rejected.
     #[error("{0}")]
     Barred(Barred),
-    /// A version of the protocol that this program does not know.
+    /// The protocol version is not supported.
     #[error("version {got} of the protocol between nodes is not known here; version {known} is")]
     Version {
-        /// The one that it knows.
+        /// The supported version.
         known: u8,
-        /// The one that came.
+        /// The received version.
         got: u8,
     },
-    /// No such call.
+    /// The RPC method is unknown or has no handler.
     #[error("there is no call `{path}`")]
     NoSuchCall {
-        /// What was called.
+        /// The requested gRPC path.
         path: String,
     },
-    /// What came can't be read.
+    /// The message cannot be decoded.
     #[error("can't be read: {why}")]
     Malformed {
-        /// What was expected and what came.
+        /// What was expected and what was received.
         why: String,
     },
-    /// Only the leader can do that.
+    /// The call requires the leader, and this node is not the leader.
     #[error("not the leader{}", leader_hint(.leader.as_ref()))]
     NotLeader {
         /// The leader, if this node knows one.
         leader: Option<Leader>,
     },
-    /// No majority of the voters answers.
+    /// A quorum of the voters did not respond.
     #[error("no quorum: {why}")]
     NoQuorum {
-        /// Who was missing.
+        /// The error from Raft, which lists the voters that responded.
         why: String,
     },
-    /// Too much to do already; it was not begun.
+    /// The node is overloaded or not ready, and did not start the call.
     #[error("busy: {what}")]
     Busy {
-        /// With what.
+        /// The reason.
         what: String,
     },
-    /// It took too long, or ended in the middle. Whether it was done is not known.
+    /// The call timed out or was interrupted. It may have taken effect.
     #[error("the outcome is not known: {why}")]
     OutcomeUnknown {
-        /// What happened.
+        /// The underlying error.
         why: String,
     },
-    /// It was not done.
+    /// The call failed and had no effect.
     #[error("{why}")]
     Failed {
-        /// Why.
+        /// The underlying error.
         why: String,
     },
 }
 
-/// A leader and where it is.
+/// The current leader.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Leader {
-    /// Its id.
+    /// The leader's id.
     pub node: u64,
-    /// What the membership says of it.
+    /// The leader's name, address, region and zone.
     pub member: Member,
 }
 
@@ -116,12 +116,12 @@ impl Refusal {
         Self::Failed { why: why.to_string() }
     }
 
-    /// As gRPC says it, with the refusal itself in the details.
+    /// Converts to a gRPC status, with the encoded refusal in the details.
     pub(crate) fn status(&self) -> Status {
         Status::with_details(self.code(), self.to_string(), envelope::pack(self))
     }
 
-    /// The refusal that a status brings, if it was one of ours that made it.
+    /// Decodes the refusal from the details of a status. Returns `None` if the status was not made from a refusal.
     pub(crate) fn from_status(status: &Status) -> Option<Self> {
         envelope::unpack(status.details()).ok()
     }

@@ -1,4 +1,4 @@
-//! The cluster's port: one listener, two services, one owner.
+//! The server on the cluster port: one listener for the peer service and the join service.
 
 use std::io;
 use std::net::SocketAddr;
@@ -17,33 +17,33 @@ use super::incoming::{Doors, Link, accept};
 use super::reception::{Door, Reception};
 use super::tls::Keys;
 
-/// Calls that may be open on one connection: a node has a handful of streams, and proposals that wait.
+/// Maximum number of concurrent calls on one connection: a few streams plus the pending proposals.
 const MOST_STREAMS: u32 = 1024;
 const MOST_JOIN_STREAMS: u32 = 2;
 const MOST_HEADER_BYTES: u32 = 8 << 10;
-/// A connection whose other side is silent for both is closed.
+/// A connection is closed if the peer is silent for `PING_INTERVAL` plus `PING_TIMEOUT`.
 pub(super) const PING_EVERY: Duration = Duration::from_secs(2);
 pub(super) const PING_WAIT: Duration = Duration::from_secs(3);
-/// A newcomer's connection lasts no longer.
+/// Maximum lifetime of a joining node's connection.
 const MOST_JOIN: Duration = Duration::from_secs(40);
-/// What may be on the way before it is read: 20 MB a second at a round trip of 400 ms.
+/// The HTTP/2 flow-control window. Allows 20 MB/s at a round-trip time of 400 ms.
 pub(super) const STREAM_WINDOW: u32 = 8 << 20;
 pub(super) const CONNECTION_WINDOW: u32 = 16 << 20;
 
-/// What a server needs.
+/// The parameters of a server.
 #[derive(Clone)]
 pub struct Setup {
-    /// Who it is, and whom it trusts.
+    /// The node's TLS credentials.
     pub keys: Keys,
-    /// What it does.
+    /// The RPC handlers.
     pub handlers: Handlers,
-    /// Whether a node is (still) one of the cluster.
+    /// Checks whether a caller is still a member of the cluster.
     pub belongs: Belongs,
-    /// Lets newcomers in; None where nobody can be.
+    /// The callbacks for admitting joining nodes. With `None`, all joins are refused.
     pub reception: Option<Reception>,
 }
 
-/// A running server. Dropped, it stops, and its connections are cut.
+/// A running server. Dropping it stops the server and closes its connections.
 #[derive(Debug)]
 pub struct Server {
     address: SocketAddr,
@@ -52,7 +52,7 @@ pub struct Server {
 }
 
 impl Server {
-    /// Starts to serve, on the current runtime.
+    /// Starts the server on the current runtime.
     pub fn start(listener: TcpListener, setup: Setup) -> io::Result<Self> {
         let Setup { keys, handlers, belongs, reception } = setup;
         let address = listener.local_addr()?;
@@ -79,12 +79,13 @@ impl Server {
         Ok(Self { address, stop, tasks })
     }
 
-    /// Where it listens.
+    /// Returns the listen address.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Stops at once. What is under way is cut, as by a crash: who stops in peace hands over leadership first.
+    /// Stops immediately and aborts in-flight calls, as a crash would. For a graceful shutdown, transfer leadership
+    /// first.
     pub async fn stop(mut self) {
         self.stop.send_replace(true);
         while self.tasks.join_next().await.is_some() {}
@@ -107,7 +108,7 @@ fn arriving(links: mpsc::Receiver<Link>) -> impl Stream<Item = io::Result<Link>>
 
 fn ended(whose: &'static str, served: &Result<(), tonic::transport::Error>) {
     match served {
-        Ok(()) => tracing::debug!(whose, "stopped to serve"),
-        Err(error) => tracing::error!(whose, %error, "stopped to serve"),
+        Ok(()) => tracing::debug!(whose, "the gRPC service stopped"),
+        Err(error) => tracing::error!(whose, %error, "the gRPC service failed"),
     }
 }

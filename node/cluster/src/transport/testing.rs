@@ -1,4 +1,4 @@
-//! Clusters for tests: an authority, nodes with certificates of it, servers on loopback, and what was logged.
+//! Test fixtures: a CA, node certificates, servers on the loopback interface, and a log recorder.
 
 use std::fmt::Write as _;
 use std::net::SocketAddr;
@@ -28,7 +28,7 @@ impl Cluster {
         Self { id, authority: Arc::new(Authority::create(id, SystemTime::now())) }
     }
 
-    /// A certificate of this cluster's authority for a node.
+    /// Issues a node certificate from this cluster's CA.
     pub(crate) fn leaf(&self, node: u64) -> Leaf {
         let key = KeyPair::generate().unwrap();
         let issued = self.authority.issue(node, key.public_key_raw(), SystemTime::now()).unwrap();
@@ -60,7 +60,7 @@ impl Cluster {
 
 pub(crate) async fn serve(keys: Keys, handlers: Handlers, reception: Option<Reception>) -> Server {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    // Node 13 was forgotten.
+    // Node 13 counts as forgotten.
     let belongs = Arc::new(|node| node != 13);
     Server::start(listener, Setup { keys, handlers, belongs, reception }).unwrap()
 }
@@ -69,12 +69,12 @@ pub(crate) fn target(node: u64, address: SocketAddr) -> Target {
     Target { node, address: address.to_string(), lane: Lane::Control }
 }
 
-/// What is logged on this thread.
+/// Records the log output of this thread.
 #[derive(Clone, Default)]
 pub(crate) struct Logged(Arc<Mutex<String>>);
 
 impl Logged {
-    /// Lines of the level warn and above.
+    /// Starts recording events at level `WARN` and above.
     pub(crate) fn listen() -> (Self, tracing::subscriber::DefaultGuard) {
         let logged = Self::default();
         (logged.clone(), tracing::subscriber::set_default(logged))

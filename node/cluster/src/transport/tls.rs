@@ -1,6 +1,6 @@
-//! TLS between nodes: version 1.3, both sides show who they are, and what is in force can be replaced at any time.
+//! Mutual TLS 1.3 between nodes. The credentials can be replaced at runtime.
 //!
-//! A newcomer has no certificate, so it says in its hello (ALPN) that it comes to join, and is led to another server.
+//! A joining node has no certificate. It selects the join service with a separate ALPN protocol.
 
 use std::fmt;
 use std::sync::Arc;
@@ -23,29 +23,30 @@ use crate::identity::NodeName;
 use crate::identity::files::{CertificateFiles, Leaf, OwnCertificates};
 use crate::identity::home::Home;
 
-/// What nodes speak.
+/// The ALPN protocol of cluster members.
 pub(crate) const PEERS: &[u8] = b"tollgate/1";
-/// What newcomers speak.
+/// The ALPN protocol of joining nodes.
 pub(crate) const JOINERS: &[u8] = b"tollgate-join/1";
 
-/// What a node shows and what it trusts.
+/// A node's certificates and trust roots.
 #[derive(Clone, Debug)]
 pub struct Credentials {
-    /// Who it is.
+    /// The node id and cluster id.
     pub name: NodeName,
-    /// The certificate that the cluster gave it, with the authority's after it.
+    /// The certificate issued by the cluster, followed by the CA certificate.
     pub issued: Leaf,
-    /// The certificate of the cluster's authority.
+    /// The cluster's CA certificate.
     pub authority: CertificateDer<'static>,
-    /// The operator's own certificate, shown in place of the cluster's, and roots that are trusted beside its authority.
+    /// An operator-provided certificate that is presented instead of `issued`, and roots that are trusted in addition
+    /// to the cluster's CA.
     pub own: Option<Arc<OwnCertificates>>,
 }
 
-/// The credentials in force, ready for handshakes. Clones are the same keys.
+/// The current TLS configurations. Clones share them.
 #[derive(Clone, Debug)]
 pub struct Keys(Arc<watch::Sender<Arc<Tls>>>);
 
-/// Configurations for both sides.
+/// The server and client configurations built from one set of credentials.
 pub(crate) struct Tls {
     pub(crate) name: NodeName,
     pub(crate) peers: Arc<ServerConfig>,
@@ -54,19 +55,19 @@ pub(crate) struct Tls {
 }
 
 impl Credentials {
-    /// What the node's folder remembers.
+    /// Returns the credentials stored in the node's data folder.
     pub fn of(home: &Home) -> Self {
         Self { name: home.name(), issued: home.leaf(), authority: home.authority(), own: None }
     }
 }
 
 impl Keys {
-    /// These credentials are in force.
+    /// Builds the TLS configurations from `credentials`.
     pub fn new(credentials: &Credentials) -> Result<Self, UnusableKeys> {
         Ok(Self(Arc::new(watch::Sender::new(Arc::new(Tls::build(credentials)?)))))
     }
 
-    /// From now on, these are. Connections that are open stay so.
+    /// Replaces the credentials for new connections. Open connections are not affected.
     pub fn replace(&self, credentials: &Credentials) -> Result<(), UnusableKeys> {
         self.0.send_replace(Arc::new(Tls::build(credentials)?));
         Ok(())
@@ -83,7 +84,7 @@ impl Tls {
         let shown = own.as_ref().map_or(issued, |own| &own.leaf);
         let mut roots = RootCertStore::empty();
         for root in own.iter().flat_map(|own| &own.roots).chain([authority]) {
-            roots.add(root.clone()).map_err(|why| UnusableKeys(format!("a root certificate: {why}")))?;
+            roots.add(root.clone()).map_err(|why| UnusableKeys(format!("invalid root certificate: {why}")))?;
         }
         let roots = Arc::new(roots);
         Ok(Self {
@@ -102,7 +103,7 @@ fn peers(name: NodeName, shown: &Leaf, roots: &Arc<RootCertStore>) -> Result<Ser
     let verifier = Verifier::new(PeersOnly { cluster: name.cluster, chain: verifier }, provider());
     let config = ServerConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&TLS13])
-        .expect("ring has suites for TLS 1.3")
+        .expect("ring supports TLS 1.3")
         .with_client_cert_verifier(verifier)
         .with_single_cert(shown.chain.clone(), shown.key.clone_key());
     served(config, PEERS)
@@ -111,7 +112,7 @@ fn peers(name: NodeName, shown: &Leaf, roots: &Arc<RootCertStore>) -> Result<Ser
 fn joiners(issued: &Leaf) -> Result<ServerConfig, UnusableKeys> {
     let config = ServerConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&TLS13])
-        .expect("ring has suites for TLS 1.3")
+        .expect("ring supports TLS 1.3")
         .with_no_client_auth()
         .with_single_cert(issued.chain.clone(), issued.key.clone_key());
     served(config, JOINERS)
@@ -123,7 +124,7 @@ fn served(
 ) -> Result<ServerConfig, UnusableKeys> {
     let mut config = config.map_err(|why| UnusableKeys(why.to_string()))?;
     config.alpn_protocols = vec![protocol.to_vec()];
-    // A resumed session would not show its certificate again, and certificates change.
+    // Disable resumption: a resumed session presents no certificate, and certificates change.
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
     Ok(config)
@@ -136,8 +137,9 @@ fn client(name: NodeName, shown: &Leaf, roots: Arc<RootCertStore>) -> Result<Cli
     let verifier = Verifier::new(NodesOnly { cluster: name.cluster, chain }, provider());
     let config = ClientConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&TLS13])
-        .expect("ring has suites for TLS 1.3")
-        // "dangerous" because the verifier is ours: it checks what webpki does, and says whose the certificate is.
+        .expect("ring supports TLS 1.3")
+        // rustls requires `dangerous` for any custom verifier. This one runs webpki's checks and adds the peer's name
+        // to errors.
         .dangerous()
         .with_custom_certificate_verifier(verifier)
         .with_client_auth_cert(shown.chain.clone(), shown.key.clone_key());
@@ -147,9 +149,9 @@ fn client(name: NodeName, shown: &Leaf, roots: Arc<RootCertStore>) -> Result<Cli
     Ok(config)
 }
 
-/// Keeps the operator's certificates in force as they change on the disk, for ever. They are looked at every so often: what
-/// tells of changes misses those of Kubernetes, which moves a link. Files that can't be used are logged once, and those
-/// before stay.
+/// Reloads the operator's certificate files whenever they change. Never returns. Polls the files, because file
+/// notifications miss Kubernetes updates, which replace a symlink. Invalid files are logged once, and the previous
+/// credentials stay in use.
 pub async fn follow(files: CertificateFiles, credentials: Credentials, keys: Keys, every: Duration) {
     let mut before = None;
     loop {
@@ -160,7 +162,7 @@ pub async fn follow(files: CertificateFiles, credentials: Credentials, keys: Key
             match found.clone().map(|own| Credentials { own: Some(Arc::new(own)), ..credentials.clone() }) {
                 Ok(changed) => match keys.replace(&changed) {
                     Ok(()) => {
-                        tracing::info!(certificate = %files.certificate.display(), "certificates were read");
+                        tracing::info!(certificate = %files.certificate.display(), "loaded the certificates");
                     }
                     Err(why) => tracing::error!("{why}"),
                 },
@@ -182,9 +184,9 @@ impl fmt::Debug for Tls {
     }
 }
 
-/// Credentials that TLS can't take. Those before stay in force.
+/// The credentials are not valid for TLS. The previous credentials stay in use.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the node's certificate or key can't be used: {0}")]
+#[error("cannot use the node's certificate or key: {0}")]
 pub struct UnusableKeys(String);
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The operator's certificates, read from files and followed.
+//! Tests of loading and reloading operator-provided certificate files.
 
 use std::fs;
 use std::path::Path;

@@ -1,5 +1,5 @@
-//! Who is on the other side of a connection. What webpki says decides; what is added here is to whom the stranger belongs,
-//! since a misspelt address should not have to be found out with a packet dump.
+//! Certificate verification between nodes. webpki validates the chain. This module also checks the cluster id and adds
+//! the peer's claimed identity to errors, so that a wrong address is easy to diagnose.
 
 use std::fmt;
 use std::io;
@@ -17,21 +17,21 @@ use tollgate_runtime::certificates::{Shown, TrustClient, TrustServer};
 use crate::identity::token::Fingerprint;
 use crate::identity::{ClusterId, NodeName};
 
-/// A server's view: callers are nodes of the cluster.
+/// Server side: accepts only nodes of this cluster.
 #[derive(Debug)]
 pub(super) struct PeersOnly {
     pub(super) cluster: ClusterId,
     pub(super) chain: Arc<dyn ClientCertVerifier>,
 }
 
-/// A client's view: the one that was called is the node that was meant.
+/// Client side: accepts only the node that was dialed.
 #[derive(Debug)]
 pub(super) struct NodesOnly {
     pub(super) cluster: ClusterId,
     pub(super) chain: Arc<WebPkiServerVerifier>,
 }
 
-/// A newcomer's view: any node of the cluster that its token names.
+/// Joining node: accepts any node of the cluster that the token names.
 #[derive(Debug)]
 pub(super) struct ClusterOfToken {
     pub(super) cluster: ClusterId,
@@ -76,23 +76,23 @@ impl TrustServer for ClusterOfToken {
     }
 }
 
-/// What a failed handshake says, for people.
+/// Formats a handshake error for logs and messages.
 pub(super) fn explained(error: &io::Error) -> String {
     match error.get_ref().and_then(|inner| inner.downcast_ref()) {
-        // rustls shows what is not its own as Rust would write it.
+        // rustls would format a custom error with `Debug`.
         Some(Error::InvalidCertificate(CertificateError::Other(OtherError(stranger)))) => {
             format!("wrong certificate: {stranger}")
         }
-        // Alerts are terse: what they most likely mean is added.
+        // TLS alerts are terse, so add the most likely cause.
         Some(Error::AlertReceived(_)) => format!("{error}: {NOT_OURS}"),
         Some(_) | None => error.to_string(),
     }
 }
 
-/// What an alert of the other side most likely means.
-pub(super) const NOT_OURS: &str = "it does not take our certificate; it may be of another cluster";
+/// The most likely cause of a TLS alert from the peer.
+pub(super) const NOT_OURS: &str = "the peer rejected this node's certificate; it may belong to another cluster";
 
-/// The names count only after the chain was found good.
+/// Checks that the certificate names `cluster`. Call this only after the chain has been verified.
 fn of_cluster(certificate: &CertificateDer<'_>, cluster: ClusterId) -> Result<(), Error> {
     let shown = NodeName::of(certificate);
     if shown.as_ref().is_ok_and(|name| name.cluster == cluster) {
@@ -109,7 +109,7 @@ fn stranger(stranger: Stranger) -> Error {
     Error::InvalidCertificate(CertificateError::Other(OtherError(Arc::new(stranger))))
 }
 
-/// Somebody who is not who was expected.
+/// The peer's certificate is not the expected one.
 #[derive(Debug, thiserror::Error)]
 struct Stranger {
     cluster: ClusterId,
@@ -123,10 +123,10 @@ impl fmt::Display for Stranger {
         match shown {
             Ok(name) if name.cluster != *cluster => write!(
                 f,
-                "it says that it is node {} of another cluster, {}; this node belongs to cluster {cluster}",
+                "the peer claims to be node {} of another cluster, {}; this node belongs to cluster {cluster}",
                 name.node, name.cluster
             )?,
-            Ok(name) => write!(f, "it says that it is node {} of this cluster", name.node)?,
+            Ok(name) => write!(f, "the peer claims to be node {} of this cluster", name.node)?,
             Err(unreadable) => f.write_str(unreadable)?,
         }
         why.iter().try_for_each(|why| write!(f, " ({why})"))

@@ -1,8 +1,8 @@
-//! The stream between a node's wallet and the leader: batches up, answers and nudges down, in the wire encoding of
-//! `tollgate-ratelimit`.
+//! The stream between a node's wallet and the leader. The wallet sends batches; the leader sends responses and lease
+//! notifications. Payloads use the wire encoding of `tollgate-ratelimit`.
 //!
-//! A message is one byte that says what it is, the Raft group, and the
-//! payload. A batch travels as the command that it will be, so that its version is the log's.
+//! A message consists of a type byte, the Raft group and the payload. A batch is encoded as a log command, so it has
+//! the same version as the log.
 
 use std::time::Duration;
 
@@ -19,43 +19,43 @@ use super::lane::Target;
 use super::refusal::Refusal;
 use super::{CallError, Method, Peers};
 
-/// From a wallet to the leader.
+/// A message from a wallet to the leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Up {
-    /// The Raft group: 0, the one that the call goes to.
+    /// The Raft group. Always 0, which means the group that the call is addressed to.
     pub group: u32,
-    /// What the node has to say.
+    /// The wallet's lease requests and usage.
     pub batch: Batch,
 }
 
-/// From the leader to a wallet.
+/// A message from the leader to a wallet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Down {
-    /// What became of a batch.
+    /// The response to a batch.
     Answer {
         /// The Raft group.
         group: u32,
-        /// The answer.
+        /// The ledger's response.
         answer: Answer,
     },
-    /// A hint: there may be something to have again.
+    /// A hint that a lease has changed, for example that quota may be available again.
     Nudge {
         /// The Raft group.
         group: u32,
-        /// The hint.
+        /// The notification.
         nudge: Nudge,
     },
 }
 
-/// The answers of a leader. The first error is the last item.
+/// The messages from the leader. The stream ends after the first error.
 pub type Downs = stream::BoxStream<'static, Result<Down, CallError>>;
 
 const BATCH: u8 = b'B';
 const ANSWER: u8 = b'A';
 const NUDGE: u8 = b'N';
 
-/// Opens the stream to the leader. `within` is for its beginning; afterwards it lasts until one side ends it, or the
-/// connection breaks. A batch that can't be sent ends it, too.
+/// Opens the stream to the leader. `within` applies only to opening it. The stream lasts until either side closes it,
+/// the connection breaks, or a batch cannot be encoded.
 pub async fn open(
     peers: &Peers,
     leader: &Target,
@@ -64,7 +64,7 @@ pub async fn open(
 ) -> Result<Downs, CallError> {
     let messages = ups.map(|up| write_up(&up)).take_while(|message| {
         if let Err(refusal) = message {
-            tracing::error!("a batch can't be sent: {refusal}");
+            tracing::error!("cannot encode a batch: {refusal}");
         }
         future::ready(message.is_ok())
     });
@@ -75,7 +75,7 @@ pub async fn open(
         .boxed())
 }
 
-/// Has the wallets' streams answered by `serve`: who says what, and what it is told. A node that is not the leader refuses.
+/// Registers `serve` as the handler for wallet streams. It must refuse if this node is not the leader.
 pub fn serve<F, L>(handlers: &mut Handlers, serve: F)
 where
     F: Fn(Caller, Messages<Up>) -> L + Send + Sync + 'static,

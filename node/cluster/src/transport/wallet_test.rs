@@ -1,4 +1,4 @@
-//! Batches up, answers and nudges down.
+//! Tests of the wallet stream and its encoding.
 
 use std::time::Duration;
 
@@ -36,7 +36,7 @@ fn nudge() -> Down {
 async fn what_is_said_is_heard() {
     let cluster = Cluster::new();
     let mut handlers = Handlers::default();
-    // Answers each batch, and nudges after each.
+    // Sends a response and a notification for each batch.
     serve(&mut handlers, async |caller: Caller, ups: Messages<Up>| {
         assert_eq!(caller.node, 2);
         let downs = ups.flat_map(|up| stream::iter([up.map(|up| answer(&up)), Ok(nudge())]));

@@ -1,7 +1,7 @@
-//! The leader's side: all batches that are there become one entry of the log.
+//! The leader's side of the wallet protocol: combines all queued batches into one log entry.
 //!
-//! While an entry is on its way, the next one fills. A node that is not the leader refuses its callers, who look for the one
-//! that is.
+//! The next entry fills while the previous one commits. A node that is not the leader refuses wallets, which then look
+//! for the leader.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -28,25 +28,26 @@ use crate::transport::refusal::Leader;
 use crate::transport::wallet::{Down, Up};
 use crate::transport::{Handlers, Refusal};
 
-/// Batches that wait for the next entry. A node has one on its way, so this is more than there are nodes.
+/// Maximum number of batches waiting for an entry. Each node has one batch in flight, and this exceeds the number of
+/// nodes.
 const MOST_QUEUED: usize = 4_096;
-/// Batches in one entry: what they say may be long.
+/// Maximum number of batches in one entry, because a batch can be large.
 const MOST_BATCHES: usize = 256;
-/// Answers and nudges that wait for one wallet.
+/// Maximum number of responses and notifications queued for one wallet.
 const MOST_DOWNS: usize = 256;
-/// An entry that does not commit by then has no majority.
+/// If an entry does not commit within this time, the quorum is probably lost.
 const COMMIT: Duration = Duration::from_secs(5);
-/// The next entry fills for so long at most: where the majority is far, several are on their way.
+/// Maximum time that the next entry waits for the previous one. With a distant quorum, several entries are in flight.
 const FILL: Duration = Duration::from_millis(20);
 const MOST_UNDER_WAY: usize = 32;
-/// Time passes for the ledger this often while somebody speaks, …
+/// Interval of the `Tick` command, which advances the ledger's time, while wallets are active.
 const TICK: Duration = Duration::from_secs(1);
-/// … and this often while nobody does.
+/// Interval of the `Tick` command while no wallet is active.
 const IDLE_TICK: Duration = Duration::from_mins(1);
-/// A node that has not applied a session yet does so by then.
+/// Maximum wait for this node to apply a new session or budget.
 const CATCH_UP: Duration = Duration::from_secs(2);
 
-/// See the file's purpose. Clones are the same batcher.
+/// Proposes the wallets' batches to Raft and returns the responses. Clones share the state.
 #[derive(Clone)]
 pub struct Batcher(Arc<Inner>);
 
@@ -62,14 +63,14 @@ struct Inner {
     commit_us: AtomicU64,
 }
 
-/// Figures for metrics, since the start.
+/// Counters since the node started.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct BatcherStats {
     /// Entries that this node proposed for batches.
     pub entries: u64,
-    /// Batches in them.
+    /// Batches in those entries.
     pub batches: u64,
-    /// How long they took until they were applied, together.
+    /// Total time from proposing those entries to applying them, in microseconds.
     pub commit_us: u64,
 }
 
@@ -78,7 +79,7 @@ struct Queued {
     to: mpsc::Sender<Down>,
 }
 
-/// One wallet's way to the batcher and back.
+/// The channels between one wallet and the batcher.
 pub(super) type Place = (mpsc::Sender<Up>, mpsc::Receiver<Down>);
 
 impl Batcher {
@@ -112,7 +113,7 @@ impl Batcher {
         batcher
     }
 
-    /// Has other nodes' wallets served here.
+    /// Registers the handler for the wallets of other nodes.
     pub(crate) fn serve(&self, handlers: &mut Handlers) {
         let batcher = self.clone();
         crate::transport::wallet::serve(handlers, move |caller, mut ups| {
@@ -134,7 +135,7 @@ impl Batcher {
         });
     }
 
-    /// A place for the wallet of `caller`. Its stream of answers ends when this node does not lead any more.
+    /// Connects the wallet of node `caller`. The response stream ends when this node is no longer the leader.
     pub(super) fn attach(&self, caller: u64) -> Result<Place, Refusal> {
         self.expect_leader()?;
         let (to_batcher, ups) = mpsc::channel(4);
@@ -143,7 +144,7 @@ impl Batcher {
         Ok((to_batcher, from_batcher))
     }
 
-    /// Figures for metrics.
+    /// Returns the current counters.
     pub fn stats(&self) -> BatcherStats {
         let load = |figure: &AtomicU64| figure.load(Ordering::Relaxed);
         let Inner { entries, batches, commit_us, .. } = &*self.0;
@@ -168,7 +169,7 @@ impl Batcher {
                 tracing::warn!(
                     node = caller,
                     session = session.0,
-                    "a batch in the name of another node's session"
+                    "rejected a batch for a session of another node"
                 );
                 return;
             }
@@ -185,7 +186,8 @@ impl Batcher {
         }
     }
 
-    /// A group answers nobody after its mandate. And it hears of a new budget a moment later than its nodes may: that is waited for.
+    /// Returns `false` if this is a regional group whose mandate has expired. A group may learn of a new budget
+    /// slightly later than its nodes, so this first waits for any budget in the batch that the group does not know yet.
     async fn may_answer(&self, batch: &Batch) -> bool {
         let begun = Instant::now();
         loop {
@@ -204,14 +206,14 @@ impl Batcher {
         }
     }
 
-    /// A wallet that was cut off may not have heard that a limit is lower now.
+    /// Resends recalls, because a wallet that was disconnected may have missed that a limit was lowered.
     fn recall_again(&self, session: SessionId, downs: &mpsc::Sender<Down>) {
         for nudge in self.0.replica.look(|state| state.quota().recalled(session)) {
             let _a_hint = downs.try_send(Down::Nudge { group: 0, nudge });
         }
     }
 
-    /// Whether a session is that node's. One that nobody knows is for the ledger to refuse.
+    /// Whether `session` belongs to `caller`. Also `true` for an unknown session, which the ledger rejects.
     async fn owns(&self, caller: u64, session: SessionId) -> bool {
         let owner = || {
             self.0.replica.look(|state| {
@@ -226,7 +228,7 @@ impl Batcher {
         owner().is_none_or(|owner| owner == caller)
     }
 
-    /// Entry after entry, for as long as the node runs.
+    /// Proposes queued batches and periodic ticks for as long as the node runs.
     async fn propose(self, mut queued: mpsc::Receiver<Queued>) {
         let mut tick = interval(TICK);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -268,7 +270,7 @@ impl Batcher {
         let (batches, to): (Vec<_>, Vec<_>) = queued.into_iter().map(|one| (one.batch, one.to)).unzip();
         let (count, begun) = (batches.len() as u64, Instant::now());
         let Some(answers) = self.write(vec![Command::Batches(batches)]).await else {
-            // Perhaps another one leads; perhaps it is applied yet. Who sent them sends them again.
+            // The leader may have changed, or the entry may still be applied. The wallets resend their batches.
             self.wallets().clear();
             return;
         };
@@ -279,7 +281,7 @@ impl Batcher {
         commit_us.fetch_add(took, Ordering::Relaxed);
         metrics::histogram!(metric_names::COMMIT).record(begun.elapsed());
         for (answer, to) in answers.into_iter().zip(to) {
-            // A wallet that does not listen asks again.
+            // If the response is dropped, the wallet resends the batch.
             let _full_or_gone = to.try_send(Down::Answer { group: 0, answer });
         }
     }
@@ -290,25 +292,25 @@ impl Batcher {
         let applied = match written {
             Ok(Ok(written)) => written.data,
             Ok(Err(error)) => {
-                tracing::debug!("batches were not written: {error}");
+                tracing::debug!("cannot write batches: {error}");
                 return None;
             }
             Err(_elapsed) => {
-                tracing::info!("batches did not commit within {COMMIT:?}: there may be no majority");
+                tracing::info!("batches did not commit within {COMMIT:?}: the quorum may be lost");
                 return None;
             }
         };
         let Applied::Quota(outcomes) = applied else {
-            tracing::error!("batches were not taken: {applied:?}");
+            tracing::error!("the state machine rejected the batches: {applied:?}");
             return None;
         };
         match outcomes.into_iter().next() {
             Some(Outcome::Answers(answers)) => Some(answers),
-            Some(_) | None => Some(Vec::new()), // Time has passed, which is not answered.
+            Some(_) | None => Some(Vec::new()), // A tick has no responses.
         }
     }
 
-    /// Passes hints on to the wallets that speak to this batcher.
+    /// Forwards lease notifications to the wallets that are connected to this batcher.
     async fn nudge(self, mut nudges: broadcast::Receiver<Arc<[Nudge]>>) {
         loop {
             match nudges.recv().await {

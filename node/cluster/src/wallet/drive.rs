@@ -1,4 +1,5 @@
-//! The one task that speaks to the leader in this node's name: at each beat, and at once when somebody waits.
+//! The task that exchanges a wallet's batches with the leader. It runs at a fixed interval, and immediately when a
+//! request waits for a lease.
 
 use std::borrow::Cow;
 use std::path::Path;
@@ -31,44 +32,44 @@ use crate::transport::refusal::Leader;
 use crate::transport::wallet::{self, Down, Downs, Up};
 use crate::transport::{Lane, Peers, Target};
 
-/// The beat: how late a deadline may be noticed.
+/// The poll interval, which bounds how late a deadline is noticed.
 const BEAT: Duration = Duration::from_millis(10);
-/// What is written is flushed at least so often.
+/// Maximum time between two flushes of the journal.
 const FLUSH: Duration = Duration::from_millis(50);
-/// The journal's length is looked at so often.
+/// Time between two checks whether the journal needs a checkpoint.
 const TIDY: Duration = Duration::from_secs(1);
-/// A stream that does not begin by then is tried anew.
+/// Timeout for opening the stream to the leader.
 const CONNECT: Duration = Duration::from_secs(2);
-/// Between two tries to open another session.
+/// Minimum time between two attempts to open a new session.
 const REOPEN: Duration = Duration::from_secs(1);
-/// Between two tries to reach a leader.
+/// Delay between two attempts to connect to the leader.
 const RECONNECT: Duration = Duration::from_millis(50);
 
-/// See the file's purpose.
+/// The state of the task that drives one wallet.
 pub(super) struct Driver {
     shared: Arc<Shared>,
     directory: Directory,
     session: SessionId,
-    /// The batch that was not answered yet, and how often it was sent.
+    /// The batch that awaits a response. `send_count` is how often it was sent.
     flight: Option<Batch>,
     copies: u64,
-    /// The last one that the journal knows.
+    /// The sequence number of the last batch that was written to the journal.
     noted: u64,
     sent_at: Instant,
     link: Link,
-    /// The way to another session, where this one is lost.
+    /// The task that opens a new session after the current one was lost.
     reopening: Option<Reopening>,
     reopened_at: Option<Instant>,
-    /// The session whose leases were given up.
+    /// The last session whose leases were forfeited.
     forfeited: Option<SessionId>,
     flushed_at: Instant,
     tidied_at: Instant,
 }
 
-/// A session that is being opened, and what earlier ones left.
+/// A task that opens a session and also returns the node's unfinished earlier sessions.
 type Reopening = JoinHandle<io::Result<(Opened, Vec<Unfinished>)>>;
 
-/// Where the leader is found.
+/// The handles that a wallet needs to reach the leader and open sessions.
 #[derive(Clone)]
 pub(crate) struct Directory {
     pub(crate) forward: Forward,
@@ -77,7 +78,7 @@ pub(crate) struct Directory {
     pub(crate) home: Arc<Mutex<Home>>,
 }
 
-/// The way to the leader.
+/// The state of the stream to the leader.
 enum Link {
     None { since: Instant },
     Opening(JoinHandle<Option<Open>>),
@@ -130,7 +131,7 @@ impl Driver {
         &self.shared
     }
 
-    /// Goes on until it is stopped.
+    /// Runs until `stopped` completes.
     pub(super) async fn run(mut self, mut stopped: oneshot::Receiver<()>) {
         let mut beat = interval(BEAT);
         beat.set_missed_tick_behavior(MissedTickBehavior::Skip);
@@ -149,7 +150,7 @@ impl Driver {
         self.end().await;
     }
 
-    /// Time passes for the wallet, and it may have something to say.
+    /// Advances the wallet's time, maintains the journal, and sends a batch if one is due.
     async fn look(&mut self) {
         let shared = Arc::clone(&self.shared);
         shared.dispatch(shared.wallet.tick(clock::now()));
@@ -183,17 +184,17 @@ impl Driver {
         self.send().await;
     }
 
-    /// Has all leases count as spent, so that no later run gives back what a lost record had spent.
-    /// Rows go on under another session if the disk comes back while this process lives.
+    /// Closes the session, so that all its leases count as spent. Otherwise a later run could return quota that a lost
+    /// record had spent. If the disk recovers while this process runs, the usage rows are reported under a new session.
     fn forfeit(&mut self) {
         if self.forfeited.replace(self.session) != Some(self.session) {
-            tracing::error!("the journal may have lost records: what this node holds counts as spent");
+            tracing::error!("the journal may have lost records: this node's leases count as spent");
             let (forward, session) = (self.directory.forward.clone(), self.session);
             tokio::spawn(async move { write(&forward, Command::CloseSession { session }).await });
         }
     }
 
-    /// Sends the batch that is on its way, after the journal knows it for good.
+    /// Sends the in-flight batch once it is durable in the journal.
     async fn send(&mut self) {
         let Some(batch) = self.flight.clone() else { return };
         if batch.sequence > self.noted {
@@ -201,7 +202,7 @@ impl Driver {
             let record = Record::Sent { sequence: batch.sequence, rows };
             let noted = self.shared.journal.append(&mut self.shared.journal.lock(), record);
             if noted.is_err() {
-                return; // It comes again.
+                return; // The wallet retries the batch.
             }
             self.noted = batch.sequence;
             self.copies = 0;
@@ -232,7 +233,7 @@ impl Driver {
                 self.shared.wallet.nudge(&nudge, clock::now());
             }
             None if matches!(self.link, Link::Open(_)) => {
-                // What was on its way is sent again: a number is applied once.
+                // Resend the in-flight batch. The ledger applies each sequence number only once.
                 self.shared.figures.reconnects.fetch_add(1, Ordering::Relaxed);
                 self.send().await;
             }
@@ -240,7 +241,7 @@ impl Driver {
         }
     }
 
-    /// The journal notes what an answer says before anybody spends of it.
+    /// Writes a response to the journal before any request can spend the leases that it grants.
     fn answered(&mut self, answer: &Answer) {
         let woken = {
             let mut held = self.shared.journal.lock();
@@ -256,7 +257,7 @@ impl Driver {
                         _ => continue,
                     };
                     if self.shared.journal.append(&mut held, record).is_err() {
-                        return; // The batch comes again, and so does its answer.
+                        return; // The batch is resent and gets the same response.
                     }
                 }
                 let reported = Record::Reported { sequence: answer.sequence };
@@ -273,40 +274,40 @@ impl Driver {
         self.shared.dispatch(woken);
     }
 
-    /// The ledger does not know the session any more: the process goes on as another one, as soon as a leader opens it. Who
-    /// waits is told meanwhile when the time is over.
+    /// Starts opening a new session, under a new incarnation, after the ledger has dropped the current one. Waiting
+    /// requests still time out in the meantime.
     fn reopen(&mut self) {
         let is_due = self.reopened_at.is_none_or(|at| at.elapsed() >= REOPEN);
         if self.reopening.is_some() || !is_due {
             return;
         }
         self.reopened_at = Some(Instant::now());
-        tracing::warn!(session = self.session.0, "the ledger does not know this node's session any more");
+        tracing::warn!(session = self.session.0, "the ledger no longer knows this node's session");
         let again = self.directory.home().begin_again();
         if let Err(error) = again {
-            return tracing::error!("no new session: {error}");
+            return tracing::error!("cannot open a new session: {error}");
         }
         let directory = self.directory.clone();
         self.reopening = Some(tokio::spawn(async move { directory.open_session().await }));
     }
 
-    /// Another session is open.
+    /// Switches the journal and the wallet to a newly opened session.
     async fn go_on(&mut self, opened: io::Result<(Opened, Vec<Unfinished>)>) {
         let (opened, earlier) = match opened {
             Ok(opened) => opened,
-            Err(error) => return tracing::error!("no new session: {error}"),
+            Err(error) => return tracing::error!("cannot open a new session: {error}"),
         };
         let last = if self.copies <= 1 { LastBatch::Refused } else { LastBatch::Unknown };
         let shared = Arc::clone(&self.shared);
         let resumed = spawn_blocking(move || shared.journal.resume(opened, last)).await;
         if let Ok(Err(error)) = resumed {
-            return tracing::error!("no journal for a new session: {error}");
+            return tracing::error!("cannot create the journal for a new session: {error}");
         }
         (self.session, self.flight, self.copies, self.noted) = (opened.session, None, 0, 0);
         self.shared.figures.asked_at.store(0, Ordering::Relaxed);
         self.shared.wallet.resume(opened.session, clock::now());
         for unfinished in earlier {
-            // Its rows go on under the new name; what its leases held is forfeited.
+            // The old session's rows are reported under the new session. Its leases are forfeited.
             let forward = self.directory.forward.clone();
             tokio::spawn(async move {
                 write(&forward, Command::CloseSession { session: unfinished.session }).await;
@@ -314,7 +315,7 @@ impl Driver {
         }
     }
 
-    /// Looks for the leader again where the way to it is gone.
+    /// Reconnects if the stream is closed or the leader has changed.
     fn keep_link(&mut self) {
         let leader = self.directory.forward.known_leader();
         let is_due = match &self.link {
@@ -327,7 +328,8 @@ impl Driver {
         }
     }
 
-    /// All was told: the session is closed, and nothing is left for the next run.
+    /// If everything has been reported, closes the session and removes the journal. Otherwise flushes the journal for
+    /// the next run.
     async fn end(&mut self) {
         if !self.shared.wallet.drained() || self.flight.is_some() {
             let _told_already = blocking(&self.shared, Journal::flush).await;
@@ -342,7 +344,7 @@ impl Driver {
 }
 
 impl Link {
-    /// What comes over it. None: it has become another link than it was.
+    /// Returns the next message from the leader, or `None` when the link changes state.
     async fn next(&mut self) -> Option<Down> {
         match self {
             Self::None { .. } => future::pending().await,
@@ -363,7 +365,7 @@ impl Link {
 }
 
 impl Directory {
-    /// Opens a session for the run that the folder says this is.
+    /// Opens a session for the incarnation stored in the data folder.
     async fn open_session(&self) -> io::Result<(Opened, Vec<Unfinished>)> {
         let (node, mut incarnation, boot) = {
             let home = self.home();
@@ -375,8 +377,8 @@ impl Directory {
                     return Ok((Opened { session, incarnation, node, boot }, earlier));
                 }
                 Outcome::Rejected(Rejected::OldIncarnation { newest }) => {
-                    // The folder is an older copy of itself.
-                    tracing::warn!(incarnation, newest, "this run's number was used before");
+                    // The data folder was restored from an older copy.
+                    tracing::warn!(incarnation, newest, "this incarnation number was already used; skipping ahead");
                     while incarnation <= newest {
                         incarnation = self.home().begin_again().map_err(io::Error::other)?;
                     }
@@ -390,7 +392,7 @@ impl Directory {
                 | Outcome::BudgetSet { .. }
                 | Outcome::Answers(_)
                 | Outcome::Rejected(_)) => {
-                    return Err(io::Error::other(format!("no session: {other:?}")));
+                    return Err(io::Error::other(format!("cannot open a session: {other:?}")));
                 }
             }
         }
@@ -409,7 +411,7 @@ impl Directory {
         let sent =
             stream::unfold(sent, |mut sent: mpsc::Receiver<Up>| async { Some((sent.recv().await?, sent)) });
         let downs = wallet::open(&self.peers, &target, sent, CONNECT).await;
-        let downs = downs.inspect_err(|error| tracing::debug!("no way to the leader: {error}")).ok()?;
+        let downs = downs.inspect_err(|error| tracing::debug!("cannot connect to the leader: {error}")).ok()?;
         Some(Open { leader, ups, downs })
     }
 
@@ -418,7 +420,7 @@ impl Directory {
     }
 }
 
-/// What came of opening a session, once it has.
+/// Waits for the task that opens a session. Never completes if there is no such task.
 async fn reopened(reopening: &mut Option<Reopening>) -> io::Result<(Opened, Vec<Unfinished>)> {
     let Some(task) = reopening else { return future::pending().await };
     let opened = task.await;
@@ -426,7 +428,7 @@ async fn reopened(reopening: &mut Option<Reopening>) -> io::Result<(Opened, Vec<
     opened.map_err(io::Error::other)?
 }
 
-/// What the ledger gave, and what it did not.
+/// Updates the metrics for granted and denied leases.
 fn count(answers: &[ItemAnswer]) {
     for answer in answers {
         let ItemAnswer::Lease(state) = answer else { continue };
@@ -446,7 +448,7 @@ fn count(answers: &[ItemAnswer]) {
     }
 }
 
-/// The disk may take its time.
+/// Runs a journal operation on the blocking thread pool.
 async fn blocking(
     shared: &Arc<Shared>,
     call: impl FnOnce(&Journal) -> io::Result<()> + Send + 'static,

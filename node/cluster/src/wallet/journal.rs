@@ -1,12 +1,13 @@
-//! The journal on disk: what `tollgate_ratelimit::journal` says, in files of this node's data folder.
+//! Stores the records of `tollgate_ratelimit::journal` in files in this node's data folder.
 //!
 //! ```text
-//!  <data>/journal/<number>        a session's records; written at once, flushed in groups and before a batch leaves
-//!  <data>/journal/<number>.new    a checkpoint that has not taken over
+//!  <data>/journal/<number>        a session's records: written immediately, flushed in groups and before a batch is
+//! sent
+//!  <data>/journal/<number>.new    a checkpoint that is not active yet
 //! ```
 //!
-//! Written is enough against a killed process, flushed against lost power. A disk that fails stops the node from admitting,
-//! and what has ended meanwhile is noted when it works again.
+//! A written record survives a process crash, and a flushed record survives a power loss. While the disk fails, the
+//! node admits no requests. Requests that end during that time are recorded when the disk recovers.
 
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File, OpenOptions};
@@ -23,23 +24,24 @@ use tollgate_ratelimit::ledger::command::SessionId;
 
 use super::metric_names;
 
-/// A file that is larger, and twice as large as what it began with, gives way to a checkpoint.
+/// A file is replaced by a checkpoint once it exceeds both this size and twice its initial size.
 const LONG_BYTES: u64 = 16 << 20;
 
-/// The journal of the session that this process has now.
+/// The journal of the current session.
 #[derive(Debug)]
 pub(super) struct Journal {
     folder: PathBuf,
     held: Mutex<Held>,
     is_broken: AtomicBool,
-    /// A flush has failed, and not for want of room: records that were written may be gone, and the next run would not see that they are.
+    /// Set if a flush failed for a reason other than a full disk. Written records may then be lost without the next run
+    /// noticing.
     pub(super) is_unsure: AtomicBool,
     failure: Mutex<Option<String>>,
     pub(super) flushes: AtomicU64,
     pub(super) records: AtomicU64,
 }
 
-/// Who holds this is alone with the file.
+/// The active journal file and its state, protected by the journal's lock.
 #[derive(Debug)]
 pub(super) struct Held {
     file: Arc<File>,
@@ -52,14 +54,14 @@ pub(super) struct Held {
     began_with: u64,
 }
 
-/// What earlier runs left.
+/// The journals that earlier runs left behind.
 #[derive(Debug, Default)]
 pub(super) struct Leftovers {
     sessions: BTreeMap<SessionId, Leftover>,
     next_number: u64,
 }
 
-/// What one session left.
+/// The journal of one earlier session.
 #[derive(Debug)]
 struct Leftover {
     replayed: Replayed,
@@ -67,7 +69,7 @@ struct Leftover {
 }
 
 impl Journal {
-    /// Begins the journal of a new session.
+    /// Creates the journal of a new session.
     pub(super) fn begin(folder: &Path, number: u64, opened: Opened) -> io::Result<Self> {
         let mut books = Books::default();
         let mut bytes = Vec::new();
@@ -86,22 +88,22 @@ impl Journal {
         })
     }
 
-    /// Alone with the file, for a moment.
+    /// Locks the journal file. Hold the lock only briefly.
     pub(super) fn lock(&self) -> MutexGuard<'_, Held> {
         self.held.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Appends a record: it is written when this returns.
+    /// Appends a record. On return it is written, but not yet flushed.
     pub(super) fn append(&self, held: &mut Held, record: Record<'_>) -> io::Result<()> {
         if self.is_broken() {
-            return Err(io::Error::other("the journal takes no records: its disk fails"));
+            return Err(io::Error::other("the journal is not writable after a disk error"));
         }
         held.append(record).inspect_err(|error| self.fail(error))?;
         self.records.fetch_add(1, Ordering::Relaxed);
         Ok(())
     }
 
-    /// Everything that is written so far survives lost power. Blocks.
+    /// Makes all written records durable. Blocks.
     pub(super) fn flush(&self) -> io::Result<()> {
         let (file, bytes, number) = {
             let held = self.lock();
@@ -124,7 +126,7 @@ impl Journal {
         Ok(())
     }
 
-    /// Begins a new file if this one is long, or its disk failed. Blocks.
+    /// Replaces the file with a checkpoint if it is too large or had a disk error. Blocks.
     pub(super) fn keep_short(&self) -> io::Result<()> {
         let mut held = self.lock();
         let is_long = held.bytes > LONG_BYTES.max(2 * held.began_with);
@@ -135,7 +137,7 @@ impl Journal {
         self.take_over(&mut held, books)
     }
 
-    /// Goes on under another session: see [`Books::resumed`]. Blocks.
+    /// Continues under a new session; see `JournalState::resumed`. Blocks.
     pub(super) fn resume(&self, opened: Opened, last: LastBatch) -> io::Result<()> {
         let mut held = self.lock();
         let books = held.books.resumed(opened, last);
@@ -152,14 +154,14 @@ impl Journal {
         let old = path(&self.folder, held.number);
         *held = new;
         self.mend();
-        // The new one says all that it said; should it stay, the larger number counts.
+        // The checkpoint supersedes the old file. If the removal fails, replay uses the file with the higher number.
         if let Err(error) = fs::remove_file(&old) {
             tracing::warn!("{}: {error}", old.display());
         }
         Ok(())
     }
 
-    /// Takes the file away, after the session was closed.
+    /// Removes the file after the session was closed.
     pub(super) fn remove(&self) {
         let old = path(&self.folder, self.lock().number);
         if let Err(error) = fs::remove_file(&old) {
@@ -167,38 +169,38 @@ impl Journal {
         }
     }
 
-    /// Bytes in the file.
+    /// Returns the file size in bytes.
     pub(super) fn bytes(&self) -> u64 {
         self.lock().bytes
     }
 
-    /// Whether records are taken. One load.
+    /// Whether appends are refused after a disk error. Costs one atomic load.
     pub(super) fn is_broken(&self) -> bool {
         self.is_broken.load(Ordering::Relaxed)
     }
 
-    /// Why not.
+    /// Returns the disk error, if the journal is broken.
     pub(super) fn failure(&self) -> Option<String> {
         self.failure.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     fn fail(&self, error: &io::Error) {
         if !self.is_broken.swap(true, Ordering::Relaxed) {
-            tracing::error!("the journal in {} fails: {error}; nothing is admitted", self.folder.display());
+            tracing::error!("the journal in {} failed: {error}; refusing requests", self.folder.display());
         }
         *self.failure.lock().unwrap_or_else(PoisonError::into_inner) = Some(error.to_string());
     }
 
     fn mend(&self) {
         if self.is_broken.swap(false, Ordering::Relaxed) {
-            tracing::info!("the journal in {} takes records again", self.folder.display());
+            tracing::info!("the journal in {} is writable again", self.folder.display());
         }
         *self.failure.lock().unwrap_or_else(PoisonError::into_inner) = None;
     }
 }
 
 impl Held {
-    /// A file with these bytes, flushed under its name.
+    /// Creates the file atomically and durably, with `bytes` as its content.
     fn of(folder: &Path, number: u64, (writer, books, bytes): (Writer, Books, Vec<u8>)) -> io::Result<Self> {
         let (draft, path) = (folder.join(format!("{number:016}.new")), path(folder, number));
         let mut options = OpenOptions::new();
@@ -217,7 +219,8 @@ impl Held {
         self.buffer.clear();
         self.writer.append(&record, &mut self.buffer).map_err(io::Error::other)?;
         if let Err(error) = (&*self.file).write_all(&self.buffer) {
-            // A part of it may be there. Where it can't be cut off, the file is not written to before a new one took over.
+            // Remove a partially written record. If that fails too, nothing more is written until a checkpoint replaces
+            // the file.
             self.writer = before;
             let _cut = self.file.set_len(self.bytes);
             return Err(error);
@@ -228,7 +231,8 @@ impl Held {
 }
 
 impl Leftovers {
-    /// Reads what is there, and makes the folder if there is none. What can't be read is set aside: what it held is forfeited.
+    /// Reads all journal files, and creates the folder if it is missing. An unreadable file is set aside, and its
+    /// leases are forfeited.
     pub(super) fn read(folder: &Path, boot: BootId) -> io::Result<Self> {
         DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
         let mut found = Self { sessions: BTreeMap::new(), next_number: 1 };
@@ -239,19 +243,19 @@ impl Leftovers {
             if let Ok(number) = name.parse::<u64>() {
                 numbered.insert(number, entry.path());
             } else if entry.path().extension().is_some_and(|extension| extension == "new") {
-                fs::remove_file(entry.path())?; // A checkpoint that never took over.
+                fs::remove_file(entry.path())?; // An incomplete checkpoint.
             }
         }
         for (number, path) in numbered {
             found.next_number = number + 1;
-            // Nothing is told of it before it is sure to be read the same by the next run.
+            // Flush before reporting anything from the file, so that the next run would read the same content.
             File::open(&path)?.sync_all()?;
             match replay(&fs::read(&path)?, boot) {
                 Ok(replayed) => found.add(replayed, path),
                 Err(error) => {
                     let aside = path.with_extension("damaged");
                     tracing::error!(
-                        "the journal {} can't be read, and is kept as {}: {error}; what it held counts as spent",
+                        "cannot read the journal {} (kept as {}): {error}; its leases count as spent",
                         path.display(),
                         aside.display()
                     );
@@ -264,29 +268,29 @@ impl Leftovers {
 
     fn add(&mut self, replayed: Replayed, path: PathBuf) {
         if let Some(cut) = &replayed.cut {
-            tracing::warn!("the journal {} ends early: {cut:?}", path.display());
+            tracing::warn!("the journal {} is truncated: {cut:?}", path.display());
         }
         let session = replayed.opened().session;
         match self.sessions.get_mut(&session) {
             Some(known) => {
-                known.replayed = replayed; // In the order of numbers: the larger one took over.
+                known.replayed = replayed; // Files are read in ascending order, and the later one wins.
                 known.paths.push(path);
             }
             None => _ = self.sessions.insert(session, Leftover { replayed, paths: vec![path] }),
         }
     }
 
-    /// Larger than that of every file.
+    /// Returns a file number that is higher than all existing ones.
     pub(super) const fn next_number(&self) -> u64 {
         self.next_number
     }
 
-    /// What is known of a session.
+    /// Returns the replayed journal of a session.
     pub(super) fn replayed(&self, session: SessionId) -> Option<&Replayed> {
         self.sessions.get(&session).map(|left| &left.replayed)
     }
 
-    /// The ledger has everything of it.
+    /// Removes a session's files once the ledger has all its records.
     pub(super) fn remove(&mut self, session: SessionId) {
         for path in self.sessions.remove(&session).into_iter().flat_map(|left| left.paths) {
             if let Err(error) = fs::remove_file(&path) {
@@ -295,7 +299,7 @@ impl Leftovers {
         }
     }
 
-    /// Sessions that are left.
+    /// Returns the sessions that still have files.
     pub(super) fn sessions(&self) -> Vec<SessionId> {
         self.sessions.keys().copied().collect()
     }
@@ -306,5 +310,5 @@ fn path(folder: &Path, number: u64) -> PathBuf {
 }
 
 fn disorder(error: &tollgate_ratelimit::journal::Disorder) -> io::Error {
-    io::Error::other(format!("a record out of order, which is a fault of this program: {error:?}"))
+    io::Error::other(format!("internal error: a journal record is out of order: {error:?}"))
 }

@@ -1,16 +1,16 @@
-//! Names of the metrics that the wallet records. [`crate::figures`] has their descriptions.
+//! Names of the metrics that the wallet records. Their descriptions are with the other cluster metrics.
 
-/// How long an entry takes from its proposal here until it is applied here.
+/// Time from proposing an entry on this node to applying it.
 pub(crate) const COMMIT: &str = "tollgate.raft.commit.seconds";
-/// How long the journal takes to be safe against lost power.
+/// Duration of a journal flush.
 pub(crate) const FLUSH: &str = "tollgate.journal.flush.seconds";
-/// A batch's way to the leader and back.
+/// Time from sending a batch to receiving its response.
 pub(crate) const ROUND_TRIP: &str = "tollgate.batches.round_trip.seconds";
-/// How long requests waited that had to wait for a lease.
+/// Time that a request waited for a lease, if it had to wait.
 pub(crate) const WAIT: &str = "tollgate.leases.wait.seconds";
-/// Leases that the ledger granted, or raised.
+/// Leases that the ledger granted or increased.
 pub(crate) const GRANTED: &str = "tollgate.leases.granted";
-/// Leases that the ledger asked to be given back in part.
+/// Leases that the ledger partially recalled.
 pub(crate) const RECALLED: &str = "tollgate.leases.recalled";
-/// What the ledger did not grant, by its reason.
+/// Lease requests that the ledger denied, by reason.
 pub(crate) const DENIED: &str = "tollgate.leases.denied";

@@ -1,11 +1,11 @@
-//! This node's wallet over the cluster: what a request calls, the journal behind it, and the way to the leader and back.
+//! Connects a node's wallet to the cluster: the API for requests, the journal, and the stream to the leader.
 //!
 //! ```text
 //!  request ─▶ NodeWallet::reserve ─▶ Wallet (leases) ─▶ journal ─▶ Reservation ─▶ settle ─▶ journal ─▶ Wallet (rows)
 //!                                 ▲   │ batches
-//!              answers, nudges    │   ▼
-//!                               drive ═══ stream ═══▶ batcher of the leader ─▶ one entry for all batches that are there ─▶ Raft
-//!                               recover: what earlier runs of this node left
+//!      responses, notifications   │   ▼
+//!                               driver ═══ stream ═══▶ leader's batcher ─▶ one entry for all queued batches ─▶ Raft
+//!                               recover: settles the sessions of earlier runs
 //! ```
 
 mod batcher;
@@ -46,28 +46,28 @@ use self::journal::Journal;
 use self::reservation::Unsettled;
 
 const JOURNAL: &str = "journal";
-/// More budgets than most requests have; past it, memory is allocated.
+/// Inline capacity for per-budget lists. A request with more budgets causes a heap allocation.
 const FEW: usize = 8;
-/// Between two looks whether all was told.
+/// Time between two checks whether draining has finished.
 const LOOK: Duration = Duration::from_millis(20);
 
-/// What requests are paid from. One for each ledger that a node leases from; clones are the same.
+/// The wallet that pays for requests. A node has one for each ledger that it leases from. Clones share the state.
 #[derive(Clone)]
 pub struct NodeWallet {
     shared: Arc<Shared>,
     driver: Arc<Mutex<Option<Running>>>,
 }
 
-/// The task that speaks to the leader, and what ends it.
+/// The driver task and its stop signal.
 struct Running {
     stop: oneshot::Sender<()>,
     task: JoinHandle<()>,
 }
 
-/// What came of asking.
+/// The result of a request for quota.
 type Got = Result<Hold, Refused>;
 
-/// What requests and the driver share.
+/// The state that requests and the driver share.
 pub(super) struct Shared {
     wallet: Arc<Wallet>,
     journal: Journal,
@@ -77,7 +77,7 @@ pub(super) struct Shared {
     figures: Figures,
 }
 
-/// Counted since the start.
+/// Counters since the wallet was opened.
 #[derive(Debug, Default)]
 pub(super) struct Figures {
     pub(super) batches: AtomicU64,
@@ -86,37 +86,38 @@ pub(super) struct Figures {
     pub(super) waits: AtomicU64,
     pub(super) refused: AtomicU64,
     pub(super) reconnects: AtomicU64,
-    /// When the leader was asked what it has not answered yet, by the clock of leases; 0: nothing.
+    /// When the batch that awaits a response was first sent, in `NodeTime` milliseconds. 0 if there is none.
     pub(super) asked_at: AtomicU64,
 }
 
-/// Figures for metrics.
+/// The metrics of a wallet.
 #[derive(Clone, Copy, Debug)]
 pub struct NodeWalletStats {
-    /// Of the wallet.
+    /// The metrics of the leases and allotments.
     pub wallet: Stats,
-    /// Batches that were sent.
+    /// Batches sent.
     pub batches: u64,
-    /// How often one was sent again.
+    /// Batch retransmissions.
     pub copies: u64,
-    /// Items in them.
+    /// Items in the sent batches.
     pub items: u64,
     /// Requests that had to wait for a lease.
     pub waits: u64,
-    /// Requests that got none.
+    /// Requests that were refused.
     pub refused: u64,
-    /// Streams to a leader that were opened.
+    /// Streams opened to a leader.
     pub reconnects: u64,
-    /// Bytes of the journal's file.
+    /// The size of the journal file in bytes.
     pub journal_bytes: u64,
-    /// How often it was flushed.
+    /// Journal flushes.
     pub journal_flushes: u64,
-    /// Records that it took.
+    /// Records appended to the journal.
     pub journal_records: u64,
 }
 
 impl NodeWallet {
-    /// Opens a session for this run of the node, and begins to speak to the leader. What earlier runs left is told by and by.
+    /// Opens a session for this run of the node and starts the driver. Sessions of earlier runs are settled in the
+    /// background.
     pub(crate) async fn open(directory: Directory, folder: &Path) -> io::Result<Self> {
         let driver = Driver::start(directory, &folder.join(JOURNAL)).await?;
         let shared = Arc::clone(driver.shared());
@@ -125,18 +126,18 @@ impl NodeWallet {
         Ok(Self { shared, driver: Arc::new(Mutex::new(Some(Running { stop, task }))) })
     }
 
-    /// The clock that deadlines are told by.
+    /// Returns the current time on the monotonic clock that deadlines use.
     pub fn now(&self) -> NodeTime {
         clock::now()
     }
 
-    /// The allotment of a bucket. Who serves a consumer asks once and keeps it.
+    /// Returns the allotment of a bucket. Callers should look it up once per consumer and cache it.
     pub fn allotment(&self, name: &BucketName, terms: &Terms) -> Result<Arc<Allotment>, Full> {
         self.shared.wallet.allotment(name, terms)
     }
 
-    /// Takes an amount from each allotment, all or none; none are fine. What leases can't give is waited for, `patience` at most.
-    /// The journal has the intent when this returns.
+    /// Reserves an amount from each allotment, all or nothing. An empty list succeeds. If the current leases are
+    /// insufficient, waits up to `max_wait` for more. On success, the intent is in the journal.
     pub async fn reserve(
         &self,
         (allotments, amounts): (&Arc<[Arc<Allotment>]>, &[Amount]),
@@ -178,7 +179,7 @@ impl NodeWallet {
         }
     }
 
-    /// Ends at once, as a crash would: the next run tells what is left.
+    /// Stops immediately, as a crash would. The next run reports the remaining usage.
     pub async fn abandon(&self) {
         let running = self.driver.lock().unwrap_or_else(PoisonError::into_inner).take();
         if let Some(Running { stop: _, task }) = running {
@@ -187,7 +188,7 @@ impl NodeWallet {
         }
     }
 
-    /// For how long the leader has not answered.
+    /// Returns how long the current batch has been waiting for the leader's response, or zero if there is none.
     pub fn unanswered(&self) -> Duration {
         match self.shared.figures.asked_at.load(Ordering::Relaxed) {
             0 => Duration::ZERO,
@@ -195,12 +196,12 @@ impl NodeWallet {
         }
     }
 
-    /// Why this node may not admit, if so.
+    /// Returns the error that prevents this node from admitting requests, if any.
     pub fn failure(&self) -> Option<String> {
-        self.shared.journal.failure().map(|why| format!("the journal fails: {why}"))
+        self.shared.journal.failure().map(|why| format!("the journal failed: {why}"))
     }
 
-    /// Figures for metrics.
+    /// Returns the current metrics.
     pub fn stats(&self) -> NodeWalletStats {
         let Shared { wallet, journal, figures, .. } = &*self.shared;
         let load = |figure: &AtomicU64| figure.load(Ordering::Relaxed);
@@ -218,7 +219,7 @@ impl NodeWallet {
         }
     }
 
-    /// Whether it is the same one.
+    /// Whether both handles refer to the same wallet.
     pub fn is(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.shared, &other.shared)
     }
@@ -228,14 +229,14 @@ impl NodeWallet {
         &self.shared.wallet
     }
 
-    /// Gives nothing out any more, and refuses those who wait.
+    /// Stops granting reservations and refuses the waiting requests.
     pub(crate) fn dismiss(&self) {
         self.shared.dispatch(self.shared.wallet.drain(clock::now()));
         self.shared.wake.notify_one();
     }
 
-    /// Ends in peace: gives nothing out any more, tells the rest and gives back what is left. Whether all was told in time;
-    /// what was not is told by the next run.
+    /// Shuts down gracefully: stops granting reservations, reports the remaining usage and returns unused leases.
+    /// Returns whether that finished within the timeout. If not, the next run reports the rest.
     pub async fn drain(&self, within: Duration) -> bool {
         let deadline = Instant::now() + within;
         self.dismiss();
@@ -261,7 +262,8 @@ impl Shared {
         self.unsettled.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Asks the ledger for parts that were not to be had. Err: it is known already.
+    /// Queues a request for parts that the current leases cannot cover. Returns `Err` with the result if no wait is
+    /// needed.
     fn ask(
         &self,
         parts: &[Part<'_>],
@@ -279,18 +281,18 @@ impl Shared {
         }
     }
 
-    /// Nobody waits for this any more.
+    /// Cancels a waiting request.
     fn forget(&self, ticket: Ticket) {
         self.waiting().remove(&ticket);
         self.wallet.cancel(ticket);
     }
 
-    /// Tells those who wait.
+    /// Delivers results to the waiting requests.
     fn dispatch(&self, woken: Vec<Woken>) {
         for Woken { ticket, result } in woken {
             let sender = self.waiting().remove(&ticket);
             if let Some(sender) = sender {
-                let _nobody_receives_it: Result<(), _> = sender.send(result); // A hold goes back.
+                let _nobody_receives_it: Result<(), _> = sender.send(result); // Dropping a hold releases it.
             }
         }
     }
@@ -308,7 +310,7 @@ impl fmt::Debug for Shared {
     }
 }
 
-/// Dropped, it waits no more.
+/// A request that waits for a lease. Dropping it cancels the wait.
 struct Waiting<'a> {
     shared: &'a Shared,
     ticket: Option<Ticket>,

@@ -1,4 +1,5 @@
-//! What earlier runs of this node left: told in their name, then their sessions are closed. Meanwhile the new session serves.
+//! Recovery after a restart: reports the usage of this node's earlier sessions and closes them, while the new session
+//! serves requests.
 
 use std::path::Path;
 use std::time::Duration;
@@ -14,18 +15,18 @@ use crate::clock::stamp;
 use crate::raft::forward::{Forward, Written};
 use crate::state::{Applied, Proposal};
 
-/// One try to be heard.
+/// Timeout of one write attempt.
 const TRY: Duration = Duration::from_secs(10);
-/// Between two tries.
+/// Delay between two attempts.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Tells everything that is left, however long that takes.
+/// Settles all earlier sessions. Retries without a time limit.
 pub(super) async fn recover(forward: Forward, earlier: Vec<Unfinished>, mut left: Leftovers) {
     for unfinished in &earlier {
         let session = unfinished.session;
         let replayed = left.replayed(session);
         if replayed.is_none() {
-            tracing::warn!(session = session.0, "no journal of an earlier run: what it held counts as spent");
+            tracing::warn!(session = session.0, "an earlier run has no journal: its leases count as spent");
         }
         let (batches, ending) = match settle_old(unfinished, replayed) {
             Ok(told) => told,
@@ -40,11 +41,11 @@ pub(super) async fn recover(forward: Forward, earlier: Vec<Unfinished>, mut left
         }
         write(&forward, Command::CloseSession { session }).await;
         let forfeited: u64 = ending.forfeited.iter().map(|(_, amount)| amount).sum();
-        tracing::info!(session = session.0, open, forfeited, "what an earlier run left is told");
+        tracing::info!(session = session.0, open, forfeited, "settled the session of an earlier run");
         left.remove(session);
     }
     for session in left.sessions() {
-        left.remove(session); // The ledger has all of it.
+        left.remove(session); // The ledger has already closed this session.
     }
 }
 
@@ -53,11 +54,11 @@ async fn tell(forward: &Forward, batch: Batch) {
     let outcome = write(forward, Command::Batches(vec![batch])).await;
     let taken = |answer: &Answer| answer.verdict == BatchVerdict::Applied;
     if !matches!(&outcome, Outcome::Answers(answers) if answers.iter().all(taken)) {
-        tracing::error!(session = session.0, sequence, "an earlier run's batch was not taken: {outcome:?}");
+        tracing::error!(session = session.0, sequence, "an earlier run's batch was rejected: {outcome:?}");
     }
 }
 
-/// Writes a command that does no harm when it is written twice.
+/// Writes an idempotent command, and retries until it is applied.
 pub(super) async fn write(forward: &Forward, command: Command) -> Outcome {
     loop {
         let proposal = Proposal::Quota { at: stamp(), commands: vec![command.clone()] };
@@ -65,18 +66,18 @@ pub(super) async fn write(forward: &Forward, command: Command) -> Outcome {
             Ok(Written { applied: Applied::Quota(outcomes), .. }) => {
                 return outcomes.into_iter().next().unwrap_or_default();
             }
-            Ok(written) => tracing::info!("the cluster does not take it yet: {:?}", written.applied),
-            Err(error) => tracing::info!("no word from the cluster's leader yet: {error}"),
+            Ok(written) => tracing::info!("the cluster rejected a quota command; retrying: {:?}", written.applied),
+            Err(error) => tracing::info!("cannot write to the leader yet; retrying: {error}"),
         }
         if forward.is_over() {
-            // Nobody may take it for written.
+            // Never return, because the caller would assume that the command was written.
             return std::future::pending().await;
         }
         sleep(PAUSE).await;
     }
 }
 
-/// Reads what is left. Blocks.
+/// Reads the journals of earlier runs. Blocks.
 pub(super) fn leftovers(folder: &Path, boot: BootId) -> std::io::Result<Leftovers> {
     Leftovers::read(folder, boot)
 }

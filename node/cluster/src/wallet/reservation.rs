@@ -1,4 +1,4 @@
-//! What one request holds, and the journal's word of it.
+//! The reservation of one request, and its journal records.
 
 use std::borrow::Cow;
 use std::future::Future;
@@ -16,10 +16,11 @@ use tollgate_ratelimit::{Row, RowKey, Usage};
 
 use super::{FEW, Shared, clock};
 
-/// A request that waits for more than this of a lease while it streams ends where it is.
+/// Maximum time that a streaming request waits for more quota. After that, its response is truncated.
 const PATIENCE_MS: u64 = 250;
 
-/// Ends exactly once: settled, released, or, where the process is gone, forfeited. Dropped, it is released.
+/// The quota reserved for one request. It ends exactly once: settled, released, or forfeited if the process dies.
+/// Dropping it releases it.
 #[derive(Debug)]
 pub struct Reservation {
     shared: Arc<Shared>,
@@ -28,14 +29,14 @@ pub struct Reservation {
     more: Option<More>,
 }
 
-/// More that was asked for.
+/// A pending request to extend the reservation.
 #[derive(Debug)]
 struct More {
     ticket: Ticket,
     answer: oneshot::Receiver<Result<Hold, Refused>>,
 }
 
-/// A request that has ended and is not in the journal: its disk failed.
+/// A settlement that is not in the journal yet. It is queued while the disk fails.
 #[derive(Debug)]
 pub(super) struct Unsettled {
     spending: Spending,
@@ -45,7 +46,7 @@ pub(super) struct Unsettled {
 }
 
 impl Reservation {
-    /// Notes the hold, before anything of it may be spent.
+    /// Writes the reservation to the journal, which must happen before any of it is spent.
     pub(super) fn new(
         shared: &Arc<Shared>,
         allotments: &Arc<[Arc<Allotment>]>,
@@ -69,17 +70,17 @@ impl Reservation {
         }
     }
 
-    /// The clock that holds are told by.
+    /// Returns the current time on the monotonic clock that reservations use.
     pub fn now(&self) -> NodeTime {
         clock::now()
     }
 
-    /// How much is held for one part.
+    /// Returns the amount reserved for one part.
     pub fn amount(&self, part: usize) -> Amount {
         self.hold.as_ref().map_or(0, |hold| hold.amount(part))
     }
 
-    /// Holds more of each part, at once or not at all.
+    /// Increases each part by the amount in `more`, all or nothing, without waiting.
     pub fn extend(&mut self, more: &[Amount], usage: Usage, cost_nano_usd: Amount) -> Result<(), Refused> {
         let Some(hold) = &mut self.hold else { return Err(Refused { part: 0, why: Why::Draining }) };
         let before: Vec<HeldPart> = hold.held().collect();
@@ -88,7 +89,7 @@ impl Reservation {
         self.note_more(&before, usage, cost_nano_usd)
     }
 
-    /// The same, and waits for a lease where that is needed.
+    /// Like [`Self::extend`], but waits for a lease if necessary.
     pub fn poll_extend(
         &mut self,
         context: &mut Context<'_>,
@@ -138,11 +139,12 @@ impl Reservation {
         let parts: Vec<Noted> =
             difference(before, hold.held()).map(|one| noted(&one, &self.allotments)).collect();
         let record = Record::Extended { hold: hold.number(), parts: Cow::Owned(parts), usage, cost_nano_usd };
-        // What is held and not noted is given back with the rest; it just must not be counted on.
+        // If the append fails, the extension is released with the rest of the reservation and must not be spent.
         journal.append(&mut file, record).map_err(|_told_already| Refused { part: 0, why: Why::Unreachable })
     }
 
-    /// The request has ended and did cost this, part by part; it is booked as this row, under the key that its intent named.
+    /// Settles the reservation with the `actual` amount of each part, and records `row` under `key`, which must be the
+    /// intent's key.
     pub fn settle(mut self, actual: &[Amount], key: Arc<RowKey>, row: Row) {
         self.stop_asking();
         let Some(hold) = self.hold.take() else { return };
@@ -151,12 +153,12 @@ impl Reservation {
         self.shared.settle(Unsettled { spending, allotments, key, row });
     }
 
-    /// The request never reached a provider.
+    /// Releases the reservation of a request that never reached a provider.
     pub fn release(self) {
         drop(self);
     }
 
-    /// Nobody waits for more any longer.
+    /// Cancels a pending extension.
     pub fn stop_asking(&mut self) {
         if let Some(More { ticket, .. }) = self.more.take() {
             self.shared.forget(ticket);
@@ -170,7 +172,7 @@ impl Drop for Reservation {
         if let Some(hold) = self.hold.take() {
             let journal = &self.shared.journal;
             let released = Record::Released { hold: hold.number() };
-            // Not noted, it would be taken for spent by a restart, and by nobody else.
+            // If the append fails, the only effect is that a restart would count the reservation as spent.
             let _told_already = journal.append(&mut journal.lock(), released);
             hold.release();
             self.shared.wake_if_urgent();
@@ -190,7 +192,7 @@ impl Shared {
             let record = Record::Settled {
                 hold: ended.spending.number(),
                 parts: Cow::Borrowed(&parts),
-                key: None, // As was intended.
+                key: None, // The intent's key applies.
                 row: ended.row,
             };
             self.journal.append(&mut file, record)
@@ -220,7 +222,7 @@ fn place(
     lease.map_or_else(|| Place::Bucket(allotments[part].name().clone()), Place::Lease)
 }
 
-/// What came to a hold: pieces grow, and new ones come last.
+/// Returns the amounts that were added to a reservation. Existing parts only grow, and new parts are appended.
 fn difference(before: &[HeldPart], after: impl Iterator<Item = HeldPart>) -> impl Iterator<Item = HeldPart> {
     let added = after.enumerate().map(|(at, now)| match before.get(at) {
         Some(was) => HeldPart { leased: now.leased - was.leased, lent: now.lent - was.lent, ..now },

@@ -1,4 +1,4 @@
-//! A process of its own that writes to a log and tells of each acknowledged entry, until it is killed.
+//! A child process that writes to a log and reports each acknowledged entry until it is killed.
 
 use std::env;
 use std::io::{self, BufRead, BufReader, Write};
@@ -14,15 +14,15 @@ use tollgate_cluster::engine::{LogEngine, Slot};
 
 use crate::log::bodies::{OWNER, records};
 
-/// Where a child writes; without it this is no child.
+/// The folder of the child's log. If this variable is unset, the process is not a child.
 const FOLDER: &str = "TOLLGATE_LOG_FOLDER";
 const BATCH: &str = "TOLLGATE_LOG_BATCH";
 const PURGE: &str = "TOLLGATE_LOG_PURGE";
-/// A child that trusts sled's own flush.
+/// Makes the child rely on sled's own flush.
 const BARE: &str = "TOLLGATE_LOG_BARE";
-/// Entries that stay when the others are purged.
+/// The number of entries that a purge retains.
 const KEPT: u64 = 400;
-/// Batches that are on their way at once.
+/// The number of batches in flight.
 const IN_FLIGHT: usize = 8;
 
 /// How a child writes.
@@ -41,7 +41,7 @@ pub(crate) struct Mode {
 pub(crate) enum Store {
     /// Our log.
     Log,
-    /// sled as it is, trusting its flush: to see that a trial can find a loss.
+    /// Plain sled with its own flush, to show that the tests can detect data loss.
     BareSled,
 }
 
@@ -52,7 +52,7 @@ pub(crate) enum Purge {
     Always,
 }
 
-/// What a child told.
+/// The progress that a child has reported.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Told {
     pub(crate) ready: bool,
@@ -60,19 +60,19 @@ pub(crate) struct Told {
     pub(crate) acknowledged: u64,
     /// The last vote that was saved.
     pub(crate) voted: u64,
-    /// How the log failed, and what it said to the next who asked.
+    /// The log's error. `refused` is the error that the next operation returned.
     pub(crate) failed: Option<String>,
     pub(crate) refused: Option<String>,
 }
 
-/// A child that runs.
+/// A running child process.
 pub(crate) struct Running {
     child: Child,
     told: Arc<Mutex<Told>>,
     reader: JoinHandle<()>,
 }
 
-/// Starts one that writes to a log that is there. `limit` is the shell's way to keep it from growing files.
+/// Starts a child that writes to an existing log. `limit` is a shell command that limits its file size.
 pub(crate) fn run(folder: &Path, mode: Mode, limit: Option<&str>) -> Running {
     let test = env::current_exe().unwrap();
     let mut command = match limit {
@@ -108,25 +108,25 @@ fn hear(told: &Mutex<Told>, line: &str) {
         "voted" => told.voted = rest.parse().unwrap(),
         "failed" => told.failed = Some(rest.to_owned()),
         "refused" => told.refused = Some(rest.to_owned()),
-        // The test harness talks too.
+        // Ignore the output of the test harness.
         _ => {}
     }
 }
 
 impl Running {
-    /// What it told so far.
+    /// Returns the progress reported so far.
     pub(crate) fn told(&self) -> Told {
         self.told.lock().unwrap().clone()
     }
 
-    /// Whether it has ended by itself.
+    /// Whether the child has exited.
     pub(crate) fn has_ended(&mut self) -> bool {
         self.child.try_wait().unwrap().is_some()
     }
 
-    /// Ends it with SIGKILL, and returns all that it told.
+    /// Kills the child with SIGKILL and returns its final report.
     pub(crate) fn kill(mut self) -> Told {
-        // It may have ended by itself.
+        // The child may have exited already.
         drop(self.child.kill());
         self.child.wait().unwrap();
         self.reader.join().unwrap();
@@ -135,7 +135,7 @@ impl Running {
 }
 
 #[tokio::test]
-#[ignore = "a child of other tests"]
+#[ignore = "runs as a child process of other tests"]
 async fn writes_until_it_is_killed() {
     let Some(folder) = env::var_os(FOLDER) else { return };
     let batch: u64 = env::var(BATCH).unwrap().parse().unwrap();
@@ -196,7 +196,7 @@ fn write_bare(folder: &Path, batch: u64) {
     }
 }
 
-/// Past the harness's capture, at once.
+/// Writes a line to stdout immediately, bypassing the harness's output capture.
 fn say(what: &str) {
     let mut out = io::stdout().lock();
     out.write_all(format!("\n{what}\n").as_bytes()).unwrap();

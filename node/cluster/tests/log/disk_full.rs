@@ -1,4 +1,4 @@
-//! A disk that takes no more: nothing acknowledged is lost, and the log says so to everyone from then on.
+//! A full disk: no acknowledged entry is lost, and every later operation returns the error.
 
 use std::fs;
 use std::path::Path;
@@ -15,14 +15,14 @@ const LONGEST: Duration = Duration::from_mins(2);
 
 const DISK_BYTES: u64 = 24 << 20;
 
-/// What lies on the disk beside the log, until room is made.
+/// The size of a filler file that the test deletes to free space.
 const BALLAST_BYTES: usize = 4 << 20;
 
 #[test]
 fn files_that_may_not_grow_end_the_log_and_lose_nothing() {
     let folder = tempfile::tempdir().unwrap();
     let log = folder.path().join("log");
-    // Files up to some MiB, and an error instead of a signal for more.
+    // Limit files to a few MiB, and get an error instead of a signal at the limit.
     let told = fill(&log, Some("trap '' XFSZ && ulimit -f 8192"));
     all_is_there(&log, &told);
 }
@@ -37,7 +37,7 @@ fn a_full_disk_ends_the_log_and_loses_nothing() {
     let ballast = rig.inner().join("ballast");
     fs::write(&ballast, vec![1; BALLAST_BYTES]).unwrap();
     let told = fill(&log, None);
-    // sled needs room to open. Without it nothing is lost, and the error says what is missing.
+    // sled needs free space to open. Without it, nothing is lost and the error names the cause.
     if let Err(error) = SledEngine::open(&log, OWNER) {
         assert!(error.to_string().contains("No space left"), "{error}");
     }
@@ -57,7 +57,7 @@ fn fill(log: &Path, limit: Option<&str>) -> Told {
     }
     let told = running.kill();
     assert!(told.acknowledged > 0 && told.failed.is_some(), "{told:?}");
-    assert_eq!(told.refused, told.failed, "the first error is told to whoever comes later");
+    assert_eq!(told.refused, told.failed, "later operations return the first error");
     told
 }
 

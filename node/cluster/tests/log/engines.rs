@@ -1,4 +1,4 @@
-//! Both engines are the same log: a long random history gives the same answers on both, also when they are opened again.
+//! Both engines behave identically: a long random history gives the same results on both, also after reopening.
 
 use tollgate_cluster::engine::memory::MemoryDisk;
 use tollgate_cluster::engine::sled::{OpenError, SledEngine};
@@ -18,7 +18,7 @@ fn engines_agree_on_a_random_history() {
         let mut sled = SledEngine::create(folder.path(), OWNER).unwrap();
         for step in 0..STEPS {
             if random.below(50) == 0 {
-                // Neither was synced just before: a process that ends loses nothing.
+                // Neither engine is synced first: a process exit alone loses nothing.
                 drop(sled);
                 sled = SledEngine::open(folder.path(), OWNER).unwrap();
                 memory = disk.open();
@@ -46,7 +46,7 @@ fn change(engine: &mut dyn LogEngine, random: &mut Random) {
         5 => {
             let length = end - first;
             let last = (first + random.below(length + 1)).checked_sub(1);
-            // What was purged stays so.
+            // Purged entries stay purged.
             engine.truncate_after(last.max(purged)).unwrap();
         }
         6 => {
@@ -92,7 +92,7 @@ fn a_log_is_made_once_and_opened_only_where_there_is_one() {
     let folder = tempfile::tempdir().unwrap();
     let nothing = SledEngine::open(folder.path(), OWNER).err();
     assert!(matches!(nothing, Some(OpenError::Lost { held: None, found: None, .. })), "{nothing:?}");
-    // One that was made and not used yet is made again: its maker may have died before it wrote down that it exists.
+    // An unused log can be created again, because its creator may have crashed before recording that it exists.
     drop(SledEngine::create(folder.path(), OWNER).unwrap());
     let mut engine = SledEngine::create(folder.path(), OWNER).unwrap();
     engine.append(&[record(1)]).unwrap();
@@ -134,9 +134,9 @@ fn a_gap_is_refused_and_ends_the_log() {
     for mut engine in engines {
         engine.append(&records(5, 6)).unwrap();
         let error = engine.append(&[record(8)]).unwrap_err();
-        assert_eq!(error.to_string(), "an entry after 6 was expected, 8 came");
+        assert_eq!(error.to_string(), "expected the entry after 6, got entry 8");
         let error = engine.append(&[record(7)]).unwrap_err();
-        assert!(error.to_string().starts_with("the log has failed before"), "{error}");
+        assert!(error.to_string().starts_with("the log failed earlier"), "{error}");
         assert!(engine.sync().is_err() && engine.entries(5, 7).is_err(), "nothing more is served");
     }
 }
@@ -159,9 +159,9 @@ fn a_crash_drops_what_was_not_synced_but_for_a_part() {
     #[rustfmt::skip]
     let crashes = [
         // kept  last       why
-        (  0,    Some(3)),  // nothing of it had reached the disk
+        (  0,    Some(3)),  // none of the unsynced entries reached the disk
         (  2,    Some(5)),  // a group is torn between two entries
-        (  9,    Some(6)),  // all of it had, although nobody was told
+        (  9,    Some(6)),  // all reached the disk, but none was acknowledged
     ];
     for (kept, last) in crashes {
         let disk = MemoryDisk::default();

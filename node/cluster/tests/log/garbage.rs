@@ -1,4 +1,4 @@
-//! A log that was damaged is refused, or is whole: never a panic, never a part of it without a word.
+//! A corrupted log is either rejected or intact. Opening it never panics and never silently drops entries.
 
 use std::fs;
 use std::path::Path;
@@ -10,7 +10,7 @@ use tollgate_cluster::engine::{LogEngine, Slot};
 use crate::log::bodies::{OWNER, Random, records, verify};
 
 const LAST: u64 = 400;
-/// An entry of two parts.
+/// The index of an entry that is stored in two parts.
 const LONG: u64 = 111;
 const BLOCK: usize = 4096;
 const FLIPS: u64 = 150;
@@ -50,31 +50,31 @@ fn copy_folder(from: &Path, to: &Path) {
     }
 }
 
-/// What is done to a log's folder, the error that must come of it, and what it must say.
+/// A description, the damage to the log's folder, a check of the error kind, and the expected message.
 type Case = (&'static str, fn(&Path), fn(&OpenError) -> bool, &'static str);
 
 #[test]
 fn a_log_that_is_not_what_it_was_is_refused_and_says_why() {
     #[rustfmt::skip]
     let cases: [Case; 12] = [
-        ("the marker is gone", |at| fs::remove_file(at.join("marker")).unwrap(), is_lost, "its marker is gone"),
-        ("the store is gone", |at| fs::remove_dir_all(at.join("sled")).unwrap(), is_lost, "there is none"),
-        ("its file is gone", |at| fs::remove_file(at.join("sled/db")).unwrap(), is_lost, "there is none"),
-        ("its file is empty", |at| fs::write(at.join("sled/db"), "").unwrap(), is_lost, "entries up to 400 and 1 saved votes, and now no entry"),
+        ("the marker is gone", |at| fs::remove_file(at.join("marker")).unwrap(), is_lost, "the marker file is missing"),
+        ("the store is gone", |at| fs::remove_dir_all(at.join("sled")).unwrap(), is_lost, "found no usable log"),
+        ("its file is gone", |at| fs::remove_file(at.join("sled/db")).unwrap(), is_lost, "found no usable log"),
+        ("its file is empty", |at| fs::write(at.join("sled/db"), "").unwrap(), is_lost, "entries up to 400 and 1 saved votes, found no entries"),
         ("the marker is ahead by one", |at| rewrite(at, "reached 400", "reached 401"), is_lost, "up to 401"),
         ("a vote is missing", |at| rewrite(at, "votes 1", "votes 2"), is_lost, "2 saved votes"),
-        ("a newer format", |at| rewrite(at, "tollgate-log 1", "tollgate-log 2"), is_newer, "format 2 was written by a newer Tollgate; this one knows up to 1"),
+        ("a newer format", |at| rewrite(at, "tollgate-log 1", "tollgate-log 2"), is_newer, "format 2 was written by a newer Tollgate; this version supports up to 1"),
         ("a newer format in another shape", |at| fs::write(at.join("marker"), "tollgate-log 99\n{}").unwrap(), is_newer, "format 99"),
-        ("another node's", |at| rewrite(at, "node 7", "node 8"), is_foreign, "of node 7 of cluster 0000000000000000000000000000002a was expected, it is of node 8"),
+        ("another node's", |at| rewrite(at, "node 7", "node 8"), is_foreign, "belongs to node 8 of cluster 0000000000000000000000000000002a, expected node 7"),
         ("a marker that is garbage", |at| fs::write(at.join("marker"), [0xff; 40]).unwrap(), is_corrupt, "a last line \"sum"),
-        ("an empty marker", |at| fs::write(at.join("marker"), "").unwrap(), is_corrupt, "was expected"),
+        ("an empty marker", |at| fs::write(at.join("marker"), "").unwrap(), is_corrupt, "corrupt: expected"),
         ("a marker cut short", |at| cut(&at.join("marker"), 30), is_corrupt, "a last line \"sum"),
     ];
     let whole = log();
     for (why, damage, refusal, says) in cases {
         let damaged = copy(whole.path());
         damage(damaged.path());
-        // A refused log is refused again: what sled has done to its file meanwhile changes nothing.
+        // A rejected log is rejected again, regardless of what sled wrote to its file during the first attempt.
         for _again in 0..2 {
             let error = SledEngine::open(damaged.path(), OWNER).err().expect(why);
             assert!(refusal(&error) && error.to_string().contains(says), "{why}: {error}");
@@ -85,7 +85,7 @@ fn a_log_that_is_not_what_it_was_is_refused_and_says_why() {
     assert_eq!(verify(&SledEngine::open(whole.path(), OWNER).unwrap()), Some((1, LAST)));
 }
 
-/// A full disk leaves such a file, and it would keep the node from ever starting.
+/// A full disk leaves such a file behind, and it must not prevent the node from starting.
 #[test]
 fn a_snapshot_that_sled_never_finished_is_nothing() {
     let log = log();
@@ -97,22 +97,22 @@ fn a_snapshot_that_sled_never_finished_is_nothing() {
     }
 }
 
-/// What is done to sled's store through sled itself, and what must be said of it.
+/// A description, a change made through sled's API, and the expected message.
 type Tampering = (&'static str, fn(&sled::Db), &'static str);
 
 #[test]
 fn a_store_that_sled_finds_in_order_is_tried_all_the_same() {
     #[rustfmt::skip]
     let cases: [Tampering; 9] = [
-        ("an entry is missing", |db| lose(db, &entry(200, 0)), "what follows entry 199"),
-        ("the first is missing", |db| lose(db, &entry(1, 0)), "what follows the start"),
-        ("the last is missing", |db| lose(db, &entry(400, 0)), "it held entries up to 400 and 1 saved votes, and now entries up to 399"),
-        ("an entry is another's", |db| put(db, &entry(200, 0), &db.get(entry(201, 0)).unwrap().unwrap()), "entry 200: checksum"),
-        ("a byte is another", |db| put(db, &entry(300, 0), &flipped(&db.get(entry(300, 0)).unwrap().unwrap())), "entry 300: checksum"),
-        ("an entry ends early", |db| put(db, &entry(300, 0), &[0; 11]), "entry 300: a head of 12 bytes was expected, 11 came"),
-        ("a part is missing", |db| lose(db, &entry(LONG, 1)), "part 1 of entry 111 was expected, part 0 of 112 came"),
-        ("the vote is another", |db| put(db, b"sv", &flipped(&db.get(b"sv").unwrap().unwrap())), "Vote: checksum"),
-        ("a key that is not ours", |db| put(db, b"x", b"y"), "a key of the log was expected, [78] came"),
+        ("an entry is missing", |db| lose(db, &entry(200, 0)), "chain after entry 199"),
+        ("the first is missing", |db| lose(db, &entry(1, 0)), "chain after the start"),
+        ("the last is missing", |db| lose(db, &entry(400, 0)), "expected entries up to 400 and 1 saved votes, found entries up to 399"),
+        ("an entry is another's", |db| put(db, &entry(200, 0), &db.get(entry(201, 0)).unwrap().unwrap()), "entry 200: expected checksum"),
+        ("a byte is another", |db| put(db, &entry(300, 0), &flipped(&db.get(entry(300, 0)).unwrap().unwrap())), "entry 300: expected checksum"),
+        ("an entry ends early", |db| put(db, &entry(300, 0), &[0; 11]), "entry 300: expected a header of 12 bytes, got 11"),
+        ("a part is missing", |db| lose(db, &entry(LONG, 1)), "expected part 1 of entry 111, got part 0 of 112"),
+        ("the vote is another", |db| put(db, b"sv", &flipped(&db.get(b"sv").unwrap().unwrap())), "Vote: expected checksum"),
+        ("a key that is not ours", |db| put(db, b"x", b"y"), "unrecognized log key [78]"),
     ];
     let whole = log();
     for (why, tamper, says) in cases {
@@ -144,7 +144,7 @@ fn flipped(value: &[u8]) -> Vec<u8> {
     value
 }
 
-/// Changes the marker's text, with a sum that fits.
+/// Changes the marker's text and updates its checksum.
 fn rewrite(folder: &Path, from: &str, to: &str) {
     let marker = folder.join("marker");
     let text = fs::read_to_string(&marker).unwrap();
@@ -231,7 +231,7 @@ fn a_file_cut_short_is_noticed_or_harmless() {
     assert!(refused > CUTS / 10, "only {refused} of {CUTS} cuts hit something");
 }
 
-/// 1 if it was refused.
+/// Asserts that the log is rejected or intact. Returns 1 if it was rejected, else 0.
 fn refused_or_whole(folder: &Path, what: &str) -> u64 {
     match SledEngine::open(folder, OWNER) {
         Err(OpenError::Lost { .. } | OpenError::Corrupt { .. }) => 1,

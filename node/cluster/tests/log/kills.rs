@@ -1,4 +1,4 @@
-//! kill -9 at any moment: what was acknowledged is there, with what it must hold, and the log goes on.
+//! After `kill -9` at any moment, all acknowledged entries are intact and the log remains usable.
 
 use std::env;
 use std::thread;
@@ -42,5 +42,5 @@ fn nothing_acknowledged_is_lost_by_kill_9() {
             acknowledged += told.acknowledged.min(1);
         }
     }
-    assert!(acknowledged > kills as u64 / 2, "only {acknowledged} children came to an acknowledgement");
+    assert!(acknowledged > kills as u64 / 2, "only {acknowledged} children acknowledged an entry");
 }

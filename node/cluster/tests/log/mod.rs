@@ -1,7 +1,7 @@
-//! The log on the disk: what openraft asks of it, what it does with garbage, and what is left of it after a crash.
+//! Tests of the on-disk log: openraft's requirements, corruption, and crash recovery.
 //!
-//! `TOLLGATE_POWER_CUTS=100` makes the trial of power cuts a long one and tries bare sled beside it; `TOLLGATE_KILLS=600`
-//! that of kill -9.
+//! `TOLLGATE_POWER_CUTS=100` lengthens the power-cut tests, including the comparison with plain sled.
+//! `TOLLGATE_KILLS=600` lengthens the `kill -9` test.
 
 mod bodies;
 mod child;

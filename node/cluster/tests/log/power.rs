@@ -1,4 +1,5 @@
-//! A power cut at any moment: what was acknowledged before it is on the disk, or the trial is skipped out loud.
+//! After a power cut at any moment, all acknowledged entries are on disk. Reports a skip if the machine cannot simulate
+//! one.
 
 use std::env;
 use std::fs;
@@ -13,12 +14,12 @@ use crate::log::bodies::{OWNER, Random, verify};
 use crate::log::child::{self, Mode, Purge, Running, Store, Told};
 use crate::log::rig::{self, Rig, say};
 
-/// Cuts without being asked for more.
+/// The default number of power cuts.
 const CUTS: usize = 8;
-/// Cuts in one life of a child: its log grows.
+/// Power cuts per child process, whose log keeps growing.
 const CUTS_EACH: usize = 4;
 const DISK_BYTES: u64 = 400 << 20;
-/// More than a child comes to.
+/// More entries than a child can write.
 const MOST_ENTRIES: u64 = 100_000_000;
 const LONGEST_START: Duration = Duration::from_mins(1);
 
@@ -37,11 +38,11 @@ fn nothing_acknowledged_is_lost_by_a_power_cut() {
             acknowledged += told.acknowledged;
         }
     }
-    assert!(acknowledged > 0, "no child came to an acknowledgement");
+    assert!(acknowledged > 0, "no child acknowledged an entry");
     say(&format!("power was cut {} times: nothing acknowledged was lost", cuts.lives * CUTS_EACH));
 }
 
-/// That the trial above can find something: of 60 cuts, 52 lost something here.
+/// Shows that the test above can detect data loss: plain sled lost data in 52 of 60 measured cuts.
 #[test]
 fn sled_as_it_is_loses_what_it_acknowledged() {
     let Some(cuts) = Cuts::asked() else { return };
@@ -56,7 +57,7 @@ fn sled_as_it_is_loses_what_it_acknowledged() {
     assert!(lost > 0, "the trial can't see a loss");
 }
 
-/// The last entry and the last vote.
+/// The last entry and the last vote that survived a power cut.
 type Left = Result<(u64, u64), String>;
 
 struct Cuts {
@@ -65,7 +66,7 @@ struct Cuts {
 }
 
 impl Cuts {
-    /// None, said out loud, where this machine has no such disk.
+    /// Returns `None` and reports a skip if this machine cannot simulate power cuts.
     fn asked() -> Option<Self> {
         let cuts: usize = env::var("TOLLGATE_POWER_CUTS").map_or(CUTS, |cuts| cuts.parse().unwrap());
         match Rig::new(DISK_BYTES) {
@@ -77,8 +78,8 @@ impl Cuts {
         }
     }
 
-    /// A child writes, power is cut now and then, and it is killed. Returns what it had told before each cut, and what was
-    /// left after it.
+    /// Runs a child, cuts the power several times, and kills the child. Returns the child's report before each cut and
+    /// what survived that cut.
     fn life(&self, life: usize, mode: Mode, look: fn(&Path) -> Left) -> Vec<(Told, Left)> {
         let folder = self.rig.inner().join("log");
         fs::create_dir(&folder).unwrap();
@@ -120,7 +121,7 @@ fn left(folder: &Path) -> Left {
 fn left_bare(folder: &Path) -> Left {
     let opened = std::panic::catch_unwind(|| sled::open(folder.join("bare")));
     let db = opened.map_err(|_| "it panicked".to_owned())?.map_err(|error| error.to_string())?;
-    // All of them are there, or the first that is not ends it.
+    // Count entries up to the first gap.
     let there = |index: &u64| db.contains_key(index.to_be_bytes()).unwrap_or(false);
     let last = (1..=MOST_ENTRIES).take_while(there).last();
     Ok((last.unwrap_or(0), 0))

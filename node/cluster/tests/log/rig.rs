@@ -1,13 +1,13 @@
-//! A disk whose power can be cut, out of what Linux has: a file system in a file that lies on another file system, which is
-//! frozen while the file is copied.
+//! Simulates power cuts on Linux. The test file system lives in an image file on a second file system, which is frozen
+//! while the image is copied.
 //!
 //! ```text
 //!  log ──▶ ext4 "inner" ──loop──▶ inner.img on ext4 "outer" ──loop──▶ outer.img
 //!                                     └─ freeze outer, copy inner.img, thaw: all that the inner disk had received by then
 //! ```
 //!
-//! Needs root and loop devices. The copy holds every block that the inner file system had handed to its disk, synced or
-//! not, and nothing that it still had in memory: the kindest power cut there is, of a drive that never loses its cache.
+//! Needs root and loop devices. The copy contains every block that the inner file system has sent to its disk, synced
+//! or not, and nothing that was only in memory. This is the mildest power cut: the drive never loses its cache.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -16,9 +16,9 @@ use std::process::Command;
 
 use tempfile::TempDir;
 
-/// What the outer file system needs for itself.
+/// The overhead of the outer file system.
 const OUTER_BYTES: u64 = 200 << 20;
-/// In memory, where there is such a place: the machine's own disk is not what is tried.
+/// The images are kept in memory if possible, because the machine's own disk is not under test.
 const MEMORY: &str = "/dev/shm";
 
 /// Both file systems, mounted.
@@ -27,12 +27,12 @@ pub(crate) struct Rig {
 }
 
 impl Rig {
-    /// Sets it up, with so much room; where this machine does not let us, says what it said.
+    /// Mounts a file system of `bytes` bytes. Returns the command's error if this machine does not allow that.
     pub(crate) fn new(bytes: u64) -> Result<Self, String> {
         let folder =
             if Path::new(MEMORY).is_dir() { tempfile::tempdir_in(MEMORY) } else { tempfile::tempdir() };
         let rig = Self { folder: folder.map_err(|error| error.to_string())? };
-        // From here on, dropping it takes down what is up.
+        // From here on, dropping `rig` unmounts whatever was mounted.
         make_disk(&rig.path("outer.img"), bytes + OUTER_BYTES)?;
         mount(&rig.path("outer.img"), &rig.path("outer"))?;
         make_disk(&rig.path("outer/inner.img"), bytes)?;
@@ -40,12 +40,12 @@ impl Rig {
         Ok(rig)
     }
 
-    /// The folder that power is cut for.
+    /// Returns the folder that power cuts affect.
     pub(crate) fn inner(&self) -> PathBuf {
         self.path("inner")
     }
 
-    /// What the disk has received at this moment, in a file.
+    /// Copies the disk's current content to an image file.
     pub(crate) fn cut(&self, number: usize) -> PathBuf {
         let image = self.path(&format!("cut-{number}.img"));
         let outer = self.path("outer");
@@ -56,7 +56,7 @@ impl Rig {
         image
     }
 
-    /// Starts a machine with what was left on the disk.
+    /// Mounts an image, as after a reboot, and calls `read` with the mount point.
     pub(crate) fn inspect<T>(&self, image: &Path, look: impl FnOnce(&Path) -> T) -> T {
         let at = self.path("inspected");
         mount(image, &at).unwrap();
@@ -74,7 +74,7 @@ impl Rig {
 impl Drop for Rig {
     fn drop(&mut self) {
         let outer = self.path("outer");
-        // Whatever of these was never there.
+        // Ignore errors: some of these may never have been frozen or mounted.
         drop(command("fsfreeze", &["-u", text(&outer)]));
         drop(command("umount", &["-l", text(&self.path("inspected"))]));
         drop(command("umount", &["-l", text(&self.inner())]));
@@ -98,12 +98,12 @@ fn command(name: &str, arguments: &[&str]) -> Result<(), String> {
     if output.status.success() { Ok(()) } else { Err(format!("{name} {}: {said}", arguments.join(" "))) }
 }
 
-/// Says that a trial did not run, and what it needs.
+/// Reports that a test was skipped, and what it requires.
 pub(crate) fn skip(trial: &str, reason: &str) {
     tollgate_harness::skip::skip(trial, reason, "root, loop devices, mkfs.ext4 and fsfreeze");
 }
 
-/// Past the harness's capture.
+/// Writes a line to stderr, bypassing the harness's output capture.
 pub(crate) fn say(what: &str) {
     std::io::stderr().write_all(format!("\n{what}\n").as_bytes()).unwrap();
 }

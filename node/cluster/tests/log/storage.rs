@@ -1,4 +1,4 @@
-//! openraft's storage over our log, where its suite does not look: what a crash interrupts, and bytes that are no entry.
+//! Log storage cases that openraft's suite does not cover: operations interrupted by a crash, and undecodable entries.
 
 use std::io;
 
@@ -15,7 +15,7 @@ use tollgate_cluster::state::Proposal;
 use tollgate_ratelimit::ledger::command::Command;
 use tollgate_ratelimit::time::Timestamp;
 
-/// A store, and a writer that is given a turn when the store asks for one, and else by hand.
+/// A log store with a writer that runs only when the test drives it.
 struct Opened {
     store: LogStore<Types>,
     log: Log,
@@ -63,9 +63,9 @@ async fn a_purge_that_a_crash_interrupts_is_finished() {
     #[rustfmt::skip]
     let crashes = [
         // purged  kept  last purged  first   last        why
-        ( 4,       0,    None,        Some(1), Some(9)),  // nothing of it had reached the disk
-        ( 4,       1,    Some(4),     Some(5), Some(9)),  // the id had, the entries were still there
-        ( 4,       2,    Some(4),     Some(5), Some(9)),  // both had
+        ( 4,       0,    None,        Some(1), Some(9)),  // nothing reached the disk
+        ( 4,       1,    Some(4),     Some(5), Some(9)),  // only the purged id reached the disk
+        ( 4,       2,    Some(4),     Some(5), Some(9)),  // the id and the deletion reached the disk
         (20,       1,    Some(20),    None,    Some(20)), // beyond the log, for a snapshot that was installed
     ];
     for (purged, kept, last_purged, first, last) in crashes {
@@ -97,7 +97,7 @@ async fn a_log_that_holds_less_than_was_committed_is_refused() {
     assert_eq!(Opened::on(&disk).await.unwrap().store.read_committed().await.unwrap(), Some(id(9)));
     disk.open().truncate_after(Some(8)).unwrap();
     let error = Opened::on(&disk).await.err().unwrap();
-    let says = format!("entries up to {}, which is committed, were expected, the last is {}", id(9), id(8));
+    let says = format!("expected entries up to the committed entry {}, but the last entry is {}", id(9), id(8));
     assert_eq!((error.kind(), error.to_string()), (io::ErrorKind::InvalidData, says));
 }
 
@@ -127,7 +127,7 @@ async fn a_message_to_a_follower_stays_below_what_it_may_be() {
 async fn bytes_that_are_no_entry_are_an_error_that_names_the_index() {
     let disk = MemoryDisk::default();
     let bodies = [
-        (postcard::to_stdvec(&entry(8)).unwrap(), "entry 1 was expected, 8 came"),
+        (postcard::to_stdvec(&entry(8)).unwrap(), "expected entry 1, found entry 8"),
         (vec![0xff; 3], "entry 1: "),
         (Vec::new(), "entry 1: "),
     ];

@@ -1,5 +1,5 @@
-//! openraft's own suite of what a log store must do, on both engines, with the writer's thread as in a node. The state
-//! machine is the least that the suite can run with: it remembers what was applied last.
+//! Runs openraft's log storage suite on both engines, with a writer thread as in a node. The state machine is a minimal
+//! one that only remembers the last applied entry.
 
 use std::io;
 use std::sync::{Arc, Mutex};

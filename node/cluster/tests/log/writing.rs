@@ -1,5 +1,5 @@
-//! The writer: what can be read when, who is told, and that an error is the end. A turn is taken by hand, so nothing here
-//! depends on time.
+//! Tests of the log writer: when entries become readable, when they are acknowledged, and that errors are permanent.
+//! The tests drive the writer manually, so they do not depend on timing.
 
 use std::io;
 use std::sync::mpsc;
@@ -10,7 +10,7 @@ use tollgate_cluster::engine::{LogEngine, Slot};
 
 use crate::log::bodies::{record, records};
 
-/// Told into a channel, with a name.
+/// Returns a callback that sends `name` and the outcome to a channel.
 fn told(name: &'static str, to: &mpsc::Sender<(&'static str, bool)>) -> Done {
     let to = to.clone();
     Box::new(move |outcome: io::Result<()>| to.send((name, outcome.is_ok())).unwrap())
@@ -49,7 +49,7 @@ async fn older_entries_come_from_the_engine_as_they_were_when_asked() {
     let (log, mut writer) = writer::over(disk.open()).unwrap();
     log.append(records(10, 11), nobody()).await.unwrap();
 
-    // The first is in the queue when the second begins.
+    // The read is already queued when the purge starts.
     let (entries, purged) = tokio::join!(log.entries(7, 12), async {
         log.purge(10).await.unwrap();
         let purged = log.range().unwrap();
@@ -158,7 +158,7 @@ async fn an_engine_that_panics_has_failed() {
     log.append(records(1, 1), told("panicked", &to)).await.unwrap();
     writer.turn();
     assert_eq!(heard.try_recv(), Ok(("panicked", false)));
-    assert_eq!(log.failure().unwrap().to_string(), "the log's engine panicked");
+    assert_eq!(log.failure().unwrap().to_string(), "the log engine panicked");
 }
 
 #[tokio::test]

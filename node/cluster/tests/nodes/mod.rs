@@ -1,4 +1,4 @@
-//! Nodes as `tollgate run` puts them together, on loopback, with their logs in memory.
+//! Test nodes that are assembled as in `tollgate run`, on the loopback interface, with in-memory logs.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -47,7 +47,7 @@ pub(crate) struct Node {
     _data: tempfile::TempDir,
 }
 
-/// The first node of a new cluster, and the token that lets others in.
+/// Bootstraps a cluster. Returns its first node and the join token.
 pub(crate) async fn found() -> (Node, JoinToken) {
     let (data, folder) = empty();
     let home = Home::found(folder, FIRST_NODE, SystemTime::now()).unwrap();
@@ -68,7 +68,7 @@ pub(crate) async fn found() -> (Node, JoinToken) {
     (node, token)
 }
 
-/// A node that joins at `door`.
+/// Starts a node that joins through `seed`.
 pub(crate) async fn join_at(door: &Node, token: &JoinToken) -> Node {
     let (data, folder) = empty();
     let listener = listen().await;
@@ -131,7 +131,7 @@ async fn start(home: Home, data: tempfile::TempDir, listener: TcpListener) -> No
     inquiry.serve(&mut handlers, FORMAT);
     let reception = Some(reception(replica.clone(), forward.clone(), Arc::clone(&home)));
     let known = replica.clone();
-    // Not "known": a newcomer knows nobody before the leader has spoken to it.
+    // Check "not forgotten" instead of "registered": a new node knows no members until the leader has replicated to it.
     let belongs =
         Arc::new(move |node| known.look(|state| state.nodes().forgotten().all(|(gone, _)| gone != node)));
     let server = Server::start(listener, Setup { keys, handlers, belongs, reception }).unwrap();
@@ -170,7 +170,7 @@ fn reception(replica: Replica, forward: Forward, home: Arc<Mutex<Home>>) -> Rece
 }
 
 impl Node {
-    /// Ends as by a crash.
+    /// Stops the node as a crash would.
     pub(crate) async fn kill(&mut self) {
         self.raft.shutdown().await.unwrap();
         self.server.take().expect("it runs").stop().await;

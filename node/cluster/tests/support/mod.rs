@@ -1,4 +1,4 @@
-//! Nodes with their wallets, as the program starts them.
+//! Test nodes with wallets, started as the program starts them.
 
 use std::time::{Duration, Instant};
 
@@ -24,7 +24,7 @@ pub(crate) struct Member {
     folder: tempfile::TempDir,
 }
 
-/// So many nodes that are one cluster.
+/// Starts a cluster of `count` nodes.
 pub(crate) async fn cluster(count: usize) -> Vec<Member> {
     let mut members = vec![Member::start(tempfile::tempdir().unwrap(), None).await];
     while members.len() < count {
@@ -63,12 +63,12 @@ impl Member {
         Self { node, wallet, folder }
     }
 
-    /// Everything that was written before is here.
+    /// Waits until this node has applied all earlier writes.
     pub(crate) async fn caught_up(&self) {
         self.node.forward().catch_up(SOON).await.unwrap();
     }
 
-    /// Ends without a word to the ledger.
+    /// Stops the node without reporting to the ledger, as a crash would.
     pub(crate) async fn crash(self) -> tempfile::TempDir {
         self.wallet.abandon().await;
         self.node.stop().await;
@@ -87,7 +87,7 @@ pub(crate) async fn until<T>(what: &str, mut look: impl FnMut() -> Option<T>) ->
     }
 }
 
-/// Makes a strict budget of tokens.
+/// Creates a strict token budget.
 pub(crate) async fn budget(member: &Member, name: &str, limit: Amount) {
     let budget = Budget {
         name: name.to_owned(),

@@ -1,4 +1,4 @@
-//! Entries as a stream: the next request leaves before the last one is answered.
+//! Pipelined log replication: sends the next `AppendEntries` request before the previous response arrives.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,12 +17,12 @@ use crate::raft::types::Types;
 use crate::transport::envelope::{pack, unpack};
 use crate::transport::{CallError, Method};
 
-/// openraft gives an answer the time of one heartbeat. That is right for a heartbeat; entries wait for a disk, too, and to
-/// send them again makes a slow disk no faster. Nobody waits for a follower that is silent: its entries are all that does.
+/// The response timeout, in heartbeat intervals. openraft allows one, which suits a heartbeat. Entries also wait for
+/// the disk, and resending them does not make it faster. A longer timeout delays only this follower.
 const HEARTBEATS: u32 = 3;
 
-/// Nobody is dialled before there is something to say: openraft makes us wait for its first request after a failure, and only
-/// there. So a failure to connect, too, is told in the stream; told at once it would be tried again at once.
+/// Opens the stream lazily, on the first request, and reports a connection failure as a stream item. After a failure,
+/// openraft applies its backoff only to the first request; an error returned directly would be retried immediately.
 pub(super) fn stream<S>(
     way: &Way,
     mut input: S,
@@ -48,21 +48,21 @@ fn requests<S>(input: S, sent: Arc<AtomicU64>) -> impl Stream<Item = Bytes> + Se
 where
     S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
 {
-    // None is too large: the log gives a few MiB at a time, or one entry.
+    // No size check is needed: the log returns at most a few MiB, or a single entry.
     input.map(move |request| {
         sent.fetch_add(1, Ordering::Relaxed);
         pack(&request)
     })
 }
 
-/// Whose turn it is.
+/// Counts requests and responses to tell whether a response is outstanding.
 struct Clock {
     sent: Arc<AtomicU64>,
     answered: u64,
     patience: Duration,
 }
 
-/// The answers, up to a silence in which one is owed. A silence with nothing to answer is peace.
+/// Yields the responses, and fails if an outstanding response times out. An idle stream never times out.
 fn watched<'s>(
     way: &'s Way,
     answers: stream::BoxStream<'static, Result<Bytes, CallError>>,

@@ -1,4 +1,4 @@
-//! A stream of entries to a node that does not answer.
+//! Tests of log replication to a node that does not respond.
 
 use std::time::Instant;
 
@@ -10,10 +10,10 @@ use crate::transport::handlers::Messages;
 use crate::transport::testing::{Cluster, target};
 use crate::transport::{Handlers, Lane, Target};
 
-/// Way too short for a disk, which is why it is not taken at its word.
+/// The timeout that openraft passes. It is too short for a disk write, so the stream multiplies it.
 const TTL: Duration = Duration::from_millis(170);
 
-/// A node that answers the first request of a stream, and no other.
+/// A node that responds only to the first request of a stream.
 fn once() -> Handlers {
     let mut handlers = Handlers::default();
     handlers.streamed(Method::Append, async |_, messages: Messages| {
@@ -45,7 +45,7 @@ async fn only_a_silence_in_which_an_answer_is_owed_ends_a_stream() {
     say.send(request()).await.unwrap();
     assert_eq!(answers.next().await.unwrap().unwrap(), Ok(None));
 
-    // Nothing is said, so nothing is owed.
+    // No request is outstanding, so there is no timeout.
     let idle: Result<_, Elapsed> = timeout(3 * HEARTBEATS * TTL, answers.next()).await;
     assert!(idle.is_err(), "{idle:?}");
 
@@ -53,13 +53,13 @@ async fn only_a_silence_in_which_an_answer_is_owed_ends_a_stream() {
     say.send(request()).await.unwrap();
     let silent = timeout(Duration::from_mins(1), answers.next()).await.expect("it is noticed").unwrap();
     assert!(matches!(silent, Err(RPCError::Timeout(_))), "{silent:?}");
-    // It may have begun to wait just before.
+    // The timer may have started just before the request.
     assert!(began.elapsed() >= HEARTBEATS * TTL, "{:?}", began.elapsed());
     assert!(answers.next().await.is_none());
 }
 
-/// openraft waits before it gives a request, the longer the more often it failed: who fails without asking for one is asked again
-/// at once, for ever.
+/// openraft applies its backoff when it yields the first request. A stream that fails without polling for one would be
+/// retried in a busy loop.
 #[tokio::test]
 async fn nobody_is_dialled_before_there_is_something_to_say() {
     let cluster = Cluster::new();

@@ -1,4 +1,4 @@
-//! A snapshot from one node to another, however long it takes: where the connection breaks, it goes on with the next part.
+//! Resumable snapshot downloads. After a connection failure, the download continues with the next chunk.
 
 use std::future::ready;
 use std::time::Duration;
@@ -19,30 +19,30 @@ use crate::transport::envelope::{pack, unpack};
 use crate::transport::handlers::Messages;
 use crate::transport::{CallError, Handlers, Method, Peers, Refusal, Target};
 
-/// A part comes within this time.
+/// Maximum wait for the next chunk.
 const SILENCE: Duration = Duration::from_secs(30);
-/// Between two tries.
+/// Delay between two attempts.
 const PAUSE: Duration = Duration::from_millis(500);
-/// A node that sent nothing for so long is given up, with what it sent.
+/// If a source sends no chunk for this long, the download is abandoned and its data discarded.
 const GIVE_UP: Duration = Duration::from_mins(1);
 
-/// What is asked for.
+/// The request of a `Fetch` call.
 #[derive(Debug, Serialize, Deserialize)]
 struct Wish {
-    /// This snapshot; a newer one will do while nothing has come.
+    /// The requested snapshot. The source may send a newer one if no chunk has been received yet.
     of: Offer,
-    /// So many parts have come.
+    /// The number of chunks already received.
     parts: usize,
 }
 
-/// A transfer, over all its connections.
+/// The state of a download, which is preserved across reconnects.
 struct Download {
     wish: Wish,
     begun: Option<(Part, Tally)>,
     heard_at: Instant,
 }
 
-/// Fetches a snapshot that has at least what was offered.
+/// Downloads a snapshot from `source` that is at least as new as the offered one.
 pub(super) async fn from(
     peers: &Peers,
     source: &Target,
@@ -97,11 +97,11 @@ impl Download {
                 (_, None) => return Err(Refusal::malformed("expected a snapshot's head first").into()),
             });
         }
-        Err(CallError::Broken { why: "a snapshot was cut off before its end".to_owned() })
+        Err(CallError::Broken { why: "the snapshot stream ended early".to_owned() })
     }
 }
 
-/// Hands out this node's snapshots.
+/// Registers the handler that serves this node's snapshots.
 pub(super) fn serve(handlers: &mut Handlers, served: &Served) {
     let served = served.clone();
     handlers.streamed(Method::Fetch, move |_caller, mut messages: Messages| {
@@ -118,7 +118,8 @@ pub(super) fn serve(handlers: &mut Handlers, served: &Served) {
     });
 }
 
-/// This node's newest snapshot if that has as much. Else one is written, if this node itself has as much.
+/// Returns this node's newest snapshot if it is at least as new as `wanted`. Otherwise, if this node has applied enough
+/// entries, triggers a snapshot and refuses with `Busy`.
 async fn as_new_as(Served { raft, .. }: &Served, wanted: &SnapshotHead) -> Result<SnapshotHead, Refusal> {
     if raft.metrics().borrow_watched().last_applied < wanted.last_log_id {
         return Err(Refusal::failed("this node is behind, too"));
@@ -131,7 +132,7 @@ async fn as_new_as(Served { raft, .. }: &Served, wanted: &SnapshotHead) -> Resul
     Err(Refusal::Busy { what: "a snapshot is being written".to_owned() })
 }
 
-/// The parts that have not come yet. Those before are read too, for the checksum over all.
+/// Streams the header and the chunks not yet received. Earlier chunks are still read, to compute the overall checksum.
 fn rest(shelf: &Shelf, Wish { of: Offer { vote, meta }, parts }: Wish) -> Result<Messages, Refusal> {
     let file = shelf.snapshot(place(&meta)).map_err(Refusal::failed)?;
     let head = parts::head(&Head { vote, meta, bytes: file.length() });

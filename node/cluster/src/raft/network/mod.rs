@@ -1,7 +1,7 @@
-//! openraft's network over our transport: which message goes on which connection, and what a failure means to it.
+//! Implements openraft's network on the cluster transport: selects the connection for each RPC and maps errors.
 //!
 //! ```text
-//!  replication ── Append, a stream ──▶  Log         entries of many requests on the way at once
+//!  replication ── Append, a stream ──▶  Log         pipelined requests
 //!  heartbeats ─── AppendOnce ────────▶  Heartbeat ◀── Vote, PreVote, TransferLeader
 //!  snapshots ──── Offer, Fetch ──────▶  Snapshot
 //! ```
@@ -36,17 +36,17 @@ use crate::snapshots::SnapshotFile;
 use crate::transport::envelope::{pack, unpack};
 use crate::transport::{CallError, Lane, Method, Peers, Refusal, Target};
 
-/// After a node was out of reach, the time before the next try; the last one stays. A node that comes back should not wait
-/// long for its entries, and one that is gone should not cost much.
+/// Delays between attempts to reach an unreachable node; the last value repeats. They are short enough that a recovered
+/// node gets its entries quickly, and long enough that a dead node costs little.
 const BACKOFF_MS: [u64; 4] = [20, 50, 100, 200];
 
-/// Makes openraft's connections.
+/// Creates the clients that openraft uses to call other nodes.
 #[derive(Clone, Debug)]
 pub struct Network {
     peers: Peers,
 }
 
-/// openraft's way to one node.
+/// The Raft RPC client for one node and one lane.
 #[derive(Clone, Debug)]
 pub struct Way {
     peers: Peers,
@@ -54,7 +54,7 @@ pub struct Way {
 }
 
 impl Network {
-    /// Over the connections of `peers`.
+    /// Creates a network that uses the connections of `peers`.
     pub fn new(peers: Peers) -> Self {
         Self { peers }
     }
@@ -83,7 +83,7 @@ impl RaftNetworkFactory<Types> for Network {
 type Answered<T> = Result<T, RPCError<Types>>;
 
 impl Way {
-    /// A small message that must not wait behind a large one.
+    /// Sends a small message on the heartbeat lane, where it cannot queue behind a large one.
     async fn urgent<Q: Serialize, A: DeserializeOwned>(
         &self,
         ask: Ask,
@@ -106,7 +106,8 @@ impl Way {
         unpack(&answer).map_err(|why| NetworkError::from_string(why).into())
     }
 
-    /// What a failed call means to openraft: only what may be over in a moment is tried again at once.
+    /// Maps a call error to openraft's error type. openraft retries `Timeout` and `Network` immediately, and
+    /// `Unreachable` after a backoff.
     fn failed(&self, action: RPCTypes, error: CallError) -> RPCError<Types> {
         match error {
             CallError::TimedOut { within } => {
@@ -121,7 +122,7 @@ impl Way {
     }
 }
 
-/// A call by our name and by openraft's.
+/// An RPC's identifiers in the transport and in openraft.
 #[derive(Clone, Copy)]
 struct Ask {
     method: Method,
@@ -149,7 +150,7 @@ impl RaftNetworkV2<Types> for Way {
         S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
     {
         match self.target.lane {
-            // A stream of one message: a call says the same with less.
+            // A heartbeat stream has a single message, so a unary call is cheaper.
             Lane::Heartbeat => stream_append_sequential(self, input, option),
             Lane::Log | Lane::Snapshot | Lane::Control => {
                 let answers = append::stream(self, input, option.hard_ttl());
@@ -183,7 +184,7 @@ impl RaftNetworkV2<Types> for Way {
                 Err(CallError::Refused(Refusal::NoSuchCall { .. })) => {
                     snapshot::send(self, vote, snapshot, option).await
                 }
-                // As unreachable, so that the next try comes after a pause.
+                // Report any error as `Unreachable`, so that openraft backs off before retrying.
                 taken => taken.map_err(|error| Unreachable::from_string(error).into()),
             }
         };

@@ -1,10 +1,12 @@
-//! A follower that needs a snapshot gets one by itself. The leader only says how new it has to be, and asks until it is there.
+//! Snapshot offers. The leader tells a follower how new its snapshot must be and polls until the follower has installed
+//! one. The follower downloads the snapshot itself.
 //!
 //! ```text
-//!  leader ── Offer, again and again ──▶ follower ── Fetch ──▶ a node of its region, else the leader
+//!  leader ── Offer, repeated ──▶ follower ── Fetch ──▶ a node in the same region, or else the leader
 //! ```
 //!
-//! Any node's snapshot will do, since all of it is committed. A new leader finds the transfer under way.
+//! Any node can be the source, because a snapshot contains only committed entries. A transfer continues across a leader
+//! change.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -26,21 +28,21 @@ use crate::raft::types::{SnapshotHead, Types};
 use crate::transport::envelope::{pack, unpack};
 use crate::transport::{CallError, Handlers, Lane, Method, Refusal, Target};
 
-/// A follower says after so long that it is not done.
+/// How long a follower waits for the transfer before it responds that it is not done yet.
 const NOT_YET: Duration = Duration::from_secs(2);
-/// A new node has heard of its neighbours within this time.
+/// How long a new node waits for gossip to report the other nodes of its region.
 const GOSSIP: Duration = Duration::from_secs(2);
-/// So many nodes of the region are tried before the leader.
+/// Maximum number of nodes in the same region to try before the leader.
 const MOST_NEAR: usize = 3;
 
-/// The leader's snapshot.
+/// The leader's vote and the metadata of its snapshot.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Offer {
     pub(super) vote: VoteOf<Types>,
     pub(super) meta: SnapshotHead,
 }
 
-/// Returns once the follower has as much, or knows of a newer leader.
+/// Repeats the offer until the follower has caught up with the snapshot or knows a newer leader.
 pub(super) async fn make(way: &Way, offer: &Offer) -> Result<SnapshotResponse<Types>, CallError> {
     loop {
         let answer =
@@ -51,7 +53,7 @@ pub(super) async fn make(way: &Way, offer: &Offer) -> Result<SnapshotResponse<Ty
     }
 }
 
-/// Takes offers.
+/// Registers the handler for offers.
 pub(super) fn serve(handlers: &mut Handlers, served: &Served) {
     let taker = Arc::new(Taker { served: served.clone(), transfer: Mutex::default() });
     handlers.once(Method::Offer, move |caller, message| {
@@ -71,7 +73,7 @@ pub(super) fn serve(handlers: &mut Handlers, served: &Served) {
     });
 }
 
-/// This node's vote, if nothing is left to do.
+/// Returns this node's vote if it has caught up with the offer or knows a newer leader.
 fn answer(raft: &Raft<Types, StateMachine>, offer: &Offer) -> Option<VoteOf<Types>> {
     let metrics = raft.metrics();
     let metrics = metrics.borrow_watched();
@@ -84,13 +86,13 @@ struct Taker {
 }
 
 struct Transfer {
-    /// Of the leader that asked last.
+    /// The vote of the leader that sent the latest offer.
     vote: VoteOf<Types>,
     task: JoinHandle<()>,
 }
 
 impl Taker {
-    /// Begins a transfer, unless one is under way.
+    /// Starts a transfer unless one is running, and records the leader's vote.
     fn go_on(self: &Arc<Self>, offer: &Offer) {
         let mut transfer = self.transfer();
         let running = transfer.take().map(|before| before.task).filter(|task| !task.is_finished());
@@ -109,13 +111,13 @@ impl Taker {
             let (meta, snapshot) = match fetch::from(peers, &source, &offer, shelf).await {
                 Ok(fetched) => fetched,
                 Err(error) => {
-                    tracing::info!(node = source.node, "no snapshot came: {error}");
+                    tracing::info!(node = source.node, "cannot download a snapshot: {error}");
                     continue;
                 }
             };
-            tracing::info!(node = source.node, bytes = snapshot.length(), "a snapshot came");
+            tracing::info!(node = source.node, bytes = snapshot.length(), "downloaded a snapshot");
             let vote = self.transfer().as_ref().map_or(offer.vote, |transfer| transfer.vote);
-            // Else there is a newer leader, which will ask.
+            // A snapshot from a later term implies a newer leader, which will send its own offer.
             if place(&meta).term <= vote.leader_id().term {
                 let snapshot = SnapshotOf::<Types, _> { meta, snapshot };
                 let _its_end_is_told_elsewhere = raft.install_full_snapshot(vote, snapshot).await;
@@ -129,7 +131,8 @@ impl Taker {
     }
 }
 
-/// Whom to ask, in order. Neighbours that are `heard` may have joined after the snapshot was written.
+/// Returns the nodes to download from, in order. `nearby` comes from gossip and may include nodes that joined after the
+/// snapshot was written.
 fn sources(offer: &Offer, (here, region): (u64, &str), heard: &[u64]) -> Vec<Target> {
     let (members, leader) = (&offer.meta.last_membership, offer.vote.leader_id().voted_for);
     let known = members.nodes().filter(|(_, member)| member.region == region).map(|(node, _)| *node);
@@ -137,7 +140,7 @@ fn sources(offer: &Offer, (here, region): (u64, &str), heard: &[u64]) -> Vec<Tar
     let is_far = !near.contains(&leader);
     let first = near.into_iter().filter(|node| is_far && *node != here).sample(&mut rand::rng(), MOST_NEAR);
     let target = |node| {
-        // Where the snapshot does not know it, gossip does.
+        // If the snapshot does not list the node, the transport uses the address from gossip.
         let address = members.get_node(&node).map(|member| member.address.clone()).unwrap_or_default();
         Target { node, address, lane: Lane::Snapshot }
     };

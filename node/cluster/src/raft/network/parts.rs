@@ -1,5 +1,7 @@
-//! A snapshot on its way: what it is and how long, its bytes in parts with a checksum each, and a last word over all of it.
-//! TLS keeps strangers from changing it; these are for our own memory and disks, and for a sender that ends in the middle.
+//! The wire format of a snapshot transfer: a header with the metadata and length, chunks with a checksum each, and a
+//! trailer with the overall length and checksum.
+//!
+//! TLS prevents tampering. The checksums detect memory and disk corruption, and a sender that stops early.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use openraft::alias::VoteOf;
@@ -9,10 +11,10 @@ use crate::raft::types::{SnapshotHead, Types};
 use crate::transport::Refusal;
 use crate::transport::envelope::{pack, unpack};
 
-/// So much goes in one message.
+/// Maximum payload of one chunk.
 pub(super) const PART_BYTES: u64 = 1 << 20;
 
-/// The first message.
+/// The first message of a transfer.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Head {
     pub(super) vote: VoteOf<Types>,
@@ -20,7 +22,7 @@ pub(super) struct Head {
     pub(super) bytes: u64,
 }
 
-/// A message.
+/// A decoded message of a transfer.
 #[derive(Debug)]
 pub(super) enum Message {
     Head(Box<Head>),
@@ -85,7 +87,7 @@ pub(super) fn read(message: &Bytes) -> Result<Message, Refusal> {
     }
 }
 
-/// What has come so far.
+/// Tracks the length and checksum of the chunks received so far.
 #[derive(Debug)]
 pub(super) struct Tally {
     expected: u64,
@@ -98,7 +100,7 @@ impl Tally {
         Self { expected, bytes: 0, checksum: crc32fast::Hasher::new() }
     }
 
-    /// Counts a part; refuses more than there should be.
+    /// Adds a chunk. Fails if the total exceeds the length in the header.
     pub(super) fn add(&mut self, part: &[u8]) -> Result<(), Refusal> {
         self.bytes += part.len() as u64;
         if self.bytes > self.expected {
@@ -109,7 +111,7 @@ impl Tally {
         Ok(())
     }
 
-    /// Whether the last word is about what came.
+    /// Verifies the received chunks against the header's length and the trailer's length and checksum.
     pub(super) fn close(self, bytes: u64, checksum: u32) -> Result<(), Refusal> {
         let found = self.checksum.finalize();
         if (self.bytes, self.bytes, found) == (self.expected, bytes, checksum) {

@@ -1,4 +1,4 @@
-//! The other side: what this node's Raft answers to its peers.
+//! The server side of the Raft RPCs.
 
 use bytes::Bytes;
 use futures_util::{StreamExt, future, stream};
@@ -16,22 +16,22 @@ use crate::transport::envelope::{pack, unpack};
 use crate::transport::handlers::Messages;
 use crate::transport::{Caller, Handlers, Method, Peers, Refusal};
 
-/// What a node answers with.
+/// The state that the Raft RPC handlers need.
 #[derive(Clone)]
 pub struct Served {
-    /// Its consensus.
+    /// This node's Raft instance.
     pub raft: Raft<Types, StateMachine>,
-    /// Its snapshots, and where it receives those of others.
+    /// The snapshot store, which also holds snapshots while they are received.
     pub shelf: Shelf,
-    /// Its way to the others.
+    /// The connections to other nodes.
     pub peers: Peers,
-    /// Where it stands.
+    /// This node's region.
     pub region: String,
-    /// Whether it may vote.
+    /// Whether this node may vote.
     pub abstention: Abstention,
 }
 
-/// Answers Raft's calls.
+/// Registers the handlers for all Raft RPCs.
 pub fn serve(handlers: &mut Handlers, served: &Served) {
     let Served { raft, shelf, .. } = served;
     serve_entries(handlers, raft);
@@ -65,10 +65,10 @@ fn serve_entries(handlers: &mut Handlers, raft: &Raft<Types, StateMachine>) {
         let raft = streamed.clone();
         async move {
             let requests = messages.map(move |message| entries(caller, &message?));
-            // The sender sees the end, and begins again with what was not answered.
+            // On an error, end the stream. The sender then resends the unacknowledged entries.
             let requests = requests.take_while(move |request| {
                 if let Err(refusal) = request {
-                    tracing::debug!(node = caller.node, "a stream of entries ended: {refusal}");
+                    tracing::debug!(node = caller.node, "the replication stream ended: {refusal}");
                 }
                 future::ready(request.is_ok())
             });
@@ -118,7 +118,7 @@ fn candidacy(caller: Caller, message: &Bytes) -> Result<VoteRequest<Types>, Refu
     Ok(request)
 }
 
-/// Candidates and leaders speak in their own name: openraft takes the vote for the sender.
+/// Checks that the vote belongs to the authenticated caller, because openraft identifies the sender by the vote.
 pub(super) fn speaks_for_itself(caller: Caller, vote: &VoteOf<Types>) -> Result<(), Refusal> {
     let claimed = vote.leader_id().voted_for;
     if claimed == caller.node {

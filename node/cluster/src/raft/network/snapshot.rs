@@ -1,4 +1,4 @@
-//! Snapshots in one go, whole or not at all: for nodes of a version that does not fetch them.
+//! Non-resumable snapshot transfer in a single stream, for nodes of older versions that do not support `Fetch`.
 
 use std::io::{self, Read, Write};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -41,7 +41,7 @@ pub(super) async fn send(
         answers
             .next()
             .await
-            .unwrap_or_else(|| Err(CallError::Broken { why: "no answer to a snapshot".to_owned() }))
+            .unwrap_or_else(|| Err(CallError::Broken { why: "no response to the snapshot".to_owned() }))
     });
     let answer = answer.await.unwrap_or(Err(CallError::TimedOut { within }));
     if let Some(error) = failed.lock().unwrap_or_else(PoisonError::into_inner).take() {
@@ -56,7 +56,7 @@ pub(super) async fn send(
     unpack(&answer).map_err(|why| NetworkError::from_string(why).into())
 }
 
-/// The parts and the last word. Where the disk fails, the last word is missing.
+/// Streams the chunks and the trailer. On a read error, stores it in `read_error` and ends without a trailer.
 pub(super) fn contents(file: SnapshotFile, failed: Failed) -> impl Stream<Item = Bytes> + Send + 'static {
     let tally = (0, crc32fast::Hasher::new());
     stream::unfold(Some((file, tally, failed)), |open| async move {
@@ -94,7 +94,8 @@ fn streaming(error: RPCError<Types>) -> StreamingError<Types> {
     }
 }
 
-/// Receives a snapshot onto the shelf, where it lies unkept until it is installed.
+/// Receives a snapshot into a temporary file of the snapshot store. The file becomes permanent only when it is
+/// installed.
 pub(super) async fn receive(mut messages: Messages, shelf: &Shelf) -> Result<(Head, SnapshotFile), Refusal> {
     let Message::Head(head) = next(&mut messages).await? else {
         return Err(Refusal::malformed("expected a snapshot's head first"));

@@ -1,4 +1,4 @@
-//! Snapshots over real connections: whole, or not at all, and nothing left on the shelf.
+//! Snapshot transfers over real connections are all or nothing, and leave no temporary files.
 
 use std::path::Path;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use crate::transport::envelope::pack;
 use crate::transport::testing::{Cluster, target};
 use crate::transport::{Handlers, Peers, Server, Target};
 
-/// A node that receives snapshots and says what came.
+/// A node that receives snapshots and reports their content.
 struct Receiver {
     data: tempfile::TempDir,
     server: Server,
@@ -51,7 +51,7 @@ impl Receiver {
         Way { peers: self.cluster.peers(2), target: target(1, self.server.address()) }
     }
 
-    /// What is left behind once a snapshot was received and not kept.
+    /// The number of files left after a snapshot was received and discarded.
     fn left(&self) -> usize {
         std::fs::read_dir(self.data.path()).unwrap().count()
     }
@@ -65,7 +65,7 @@ fn vote() -> VoteOf<Types> {
     Vote::new_committed(7, 2)
 }
 
-/// A snapshot of so many bytes, no two parts of it alike.
+/// Creates a snapshot of the given size in which all chunks differ.
 fn snapshot(shelf: &Shelf, bytes: usize) -> (Vec<u8>, SnapshotFile) {
     let mut state = 88_172_645_463_325_252_u64;
     let words = std::iter::repeat_with(|| {
