@@ -30,7 +30,7 @@ fn batcher(replica: &Replica, home: &Mutex<Home>) -> Result<Batcher, Refusal> {
     let secret = home.lock().unwrap_or_else(PoisonError::into_inner).secret().clone();
     let authority = authority(replica, home)?;
     let token = replica.look(|state| state.cluster().and_then(|cluster| cluster.secrets.join_token));
-    let token = token.ok_or_else(|| busy("this cluster takes no newcomers: it has no join token"))?;
+    let token = token.ok_or_else(|| busy("this cluster has no join token, so no node can join"))?;
     Ok(Batcher { token: TokenHash(token), authority: Arc::new(authority), secret })
 }
 
@@ -39,9 +39,9 @@ fn batcher(replica: &Replica, home: &Mutex<Home>) -> Result<Batcher, Refusal> {
 pub(super) fn authority(replica: &Replica, home: &Mutex<Home>) -> Result<Authority, Refusal> {
     let cluster =
         replica.look(|state| state.cluster().map(|cluster| (cluster.id, cluster.secrets.authority.clone())));
-    let (id, kept) = cluster.ok_or_else(|| busy("this node has not heard of its cluster yet"))?;
-    let id = ClusterId::from_bytes(id).ok_or_else(|| Refusal::failed("the cluster's id is none"))?;
-    let kept = kept.ok_or_else(|| busy("this cluster has no authority of its own"))?;
+    let (id, kept) = cluster.ok_or_else(|| busy("this node has not received the cluster state yet"))?;
+    let id = ClusterId::from_bytes(id).ok_or_else(|| Refusal::failed("the stored cluster id is invalid"))?;
+    let kept = kept.ok_or_else(|| busy("this cluster has no built-in CA"))?;
     let secret = home.lock().unwrap_or_else(PoisonError::into_inner).secret().clone();
     Authority::open(id, &kept.certificate, &kept.key.0, &secret).map_err(Refusal::failed)
 }
@@ -55,7 +55,7 @@ async fn register(forward: &Forward, applicant: Applicant) -> Result<u64, Refusa
         tracing::info!(node, "{named} joined the cluster");
         return Ok(node);
     }
-    Err(Refusal::failed(format!("expected a node's id, {:?} came", written.applied)))
+    Err(Refusal::failed(format!("expected a node id, got {:?}", written.applied)))
 }
 
 fn busy(what: &str) -> Refusal {

@@ -58,7 +58,7 @@ async fn a_call_says_who_it_is_from_and_for() {
         (2,  Some(Call { to: 4, ..call }),          Some(Refusal::OtherNode { here: 1, asked: 4 })),
         (2,  Some(Call { cluster: other, ..call }), Some(Refusal::OtherCluster { here: cluster.id, asked: other })),
         (13, Some(Call { from: 13, ..call }),       Some(Refusal::Forgotten { node: 13 })),
-        (2,  None, Some(Refusal::Malformed { why: "no header `tollgate-call-bin` came".to_owned() })),
+        (2,  None, Some(Refusal::Malformed { why: "missing header `tollgate-call-bin`".to_owned() })),
     ];
     for (certificate, call, expected) in cases {
         let peers = cluster.peers(certificate);

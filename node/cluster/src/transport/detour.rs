@@ -130,7 +130,7 @@ pub(crate) fn serve(handlers: &mut Handlers, peers: &Peers) {
     handlers.streamed(Method::Detour, move |_caller, mut messages: Messages| {
         let (peers, places) = (peers.clone(), Arc::clone(&places));
         async move {
-            let full = |_| Refusal::Busy { what: format!("{MOST_DETOURS} detours lead through this node") };
+            let full = |_| Refusal::Busy { what: format!("{MOST_DETOURS} detours already go through this node") };
             let place = places.try_acquire_owned().map_err(full)?;
             let stream = asked_for(&peers, &mut messages).await?;
             let (heard, mut said) = stream.into_split();
@@ -153,12 +153,12 @@ pub(crate) fn serve(handlers: &mut Handlers, peers: &Peers) {
 /// Connects to the node whose id is in the first message.
 async fn asked_for(peers: &Peers, messages: &mut Messages) -> Result<TcpStream, Refusal> {
     let first = timeout(PATIENCE, messages.next()).await.ok().flatten();
-    let node: u64 = unpack(&first.ok_or_else(|| Refusal::malformed("no node was asked for"))??)?;
+    let node: u64 = unpack(&first.ok_or_else(|| Refusal::malformed("the detour request names no node"))??)?;
     let address = peers.addresses().remove(&node);
-    let address = address.ok_or_else(|| Refusal::failed(format!("node {node} is not known here")))?;
+    let address = address.ok_or_else(|| Refusal::failed(format!("the address of node {node} is unknown")))?;
     match timeout(PATIENCE, reach(&address)).await {
-        Ok(reached) => reached.map_err(|why| Refusal::failed(format!("no way to node {node}: {why}"))),
-        Err(_elapsed) => Err(Refusal::failed(format!("no way to node {node} within {PATIENCE:?}"))),
+        Ok(reached) => reached.map_err(|why| Refusal::failed(format!("cannot reach node {node}: {why}"))),
+        Err(_elapsed) => Err(Refusal::failed(format!("cannot reach node {node} within {PATIENCE:?}"))),
     }
 }
 

@@ -71,9 +71,9 @@ async fn nobody_is_led_further_than_to_a_member() {
     let between = member(&cluster, 2, &[]).await;
     let peers = cluster.peers(4);
     for (first, why) in [
-        (pack(&9_u64), "node 9 is not known here"),
-        (pack(&elsewhere.to_string()), "can't be read"),
-        (Bytes::new(), "can't be read"),
+        (pack(&9_u64), "the address of node 9 is unknown"),
+        (pack(&elsewhere.to_string()), "malformed message"),
+        (Bytes::new(), "malformed message"),
     ] {
         let messages = stream::iter([first]);
         let refused = peers.stream(&target(2, between.address()), Method::Detour, messages, SOON).await;

@@ -44,7 +44,7 @@ impl Call {
     pub(crate) fn read(headers: &MetadataMap) -> Result<Self, Refusal> {
         let header = headers
             .get_bin(HEADER)
-            .ok_or_else(|| Refusal::malformed(format!("no header `{HEADER}` came")))?;
+            .ok_or_else(|| Refusal::malformed(format!("missing header `{HEADER}`")))?;
         let bytes =
             header.to_bytes().map_err(|why| Refusal::malformed(format!("header `{HEADER}`: {why}")))?;
         match bytes.first() {
@@ -53,13 +53,13 @@ impl Call {
             None => return Err(Refusal::malformed(format!("header `{HEADER}` is empty"))),
         }
         let fixed: &[u8; LENGTH] = bytes.as_ref().try_into().map_err(|_| {
-            Refusal::malformed(format!("header `{HEADER}`: expected {LENGTH} bytes, {} came", bytes.len()))
+            Refusal::malformed(format!("header `{HEADER}`: expected {LENGTH} bytes, got {}", bytes.len()))
         })?;
         let (cluster, nodes) = fixed[1..].split_first_chunk::<16>().expect("the slice has 32 bytes");
         let (from, to) = nodes.split_at(8);
         let number = |bytes: &[u8]| u64::from_be_bytes(bytes.try_into().expect("the slice has 8 bytes"));
         let cluster = ClusterId::from_bytes(*cluster)
-            .ok_or_else(|| Refusal::malformed(format!("header `{HEADER}` names no cluster")))?;
+            .ok_or_else(|| Refusal::malformed(format!("header `{HEADER}` has an invalid cluster id")))?;
         Ok(Self { cluster, from: number(from), to: number(to) })
     }
 }
@@ -76,11 +76,11 @@ pub(crate) fn unpack<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Refusal> {
     match bytes.split_first() {
         Some((&BODY, body)) => match postcard::take_from_bytes(body) {
             Ok((message, [])) => Ok(message),
-            Ok((_, rest)) => Err(Refusal::malformed(format!("a message with {} bytes too many", rest.len()))),
-            Err(why) => Err(Refusal::malformed(format!("a message of {} bytes: {why}", bytes.len()))),
+            Ok((_, rest)) => Err(Refusal::malformed(format!("{} trailing bytes", rest.len()))),
+            Err(why) => Err(Refusal::malformed(format!("cannot decode {} bytes: {why}", bytes.len()))),
         },
         Some((&got, _)) => Err(Refusal::Version { known: BODY, got }),
-        None => Err(Refusal::malformed("an empty message")),
+        None => Err(Refusal::malformed("no content")),
     }
 }
 

@@ -83,7 +83,7 @@ impl Gate {
         let Some(group) = request.headers().get(GROUP) else { return Ok(self.handlers.of(method).cloned()) };
         let (group, groups) =
             (group.to_str().ok().and_then(|text| text.parse().ok()), self.handlers.groups().lock());
-        let none = || Refusal::Busy { what: "this node takes no part in that group".to_owned() };
+        let none = || Refusal::Busy { what: "this node does not run that regional group".to_owned() };
         Ok(group.and_then(|group: u32| groups.get(&group)).ok_or_else(none)?.of(method).cloned())
     }
 
@@ -91,7 +91,7 @@ impl Gate {
     /// caller.
     fn pass(&self, request: &http::Request<Body>) -> Result<(Method, Caller), Refusal> {
         let name = request.extensions().get::<Visitor>().and_then(|visitor| visitor.name);
-        let name = name.ok_or_else(|| Refusal::failed("expected a node's certificate, there is none"))?;
+        let name = name.ok_or_else(|| Refusal::failed("the caller presented no node certificate"))?;
         let call = Call::read(&MetadataMap::from_headers(request.headers().clone()))?;
         let here = self.keys.current().name;
         if call.cluster != here.cluster {
@@ -133,7 +133,7 @@ impl UnaryService<Bytes> for Unary {
                 Ok(Ok(answer)) => Ok(Response::new(answer)),
                 Ok(Err(refusal)) => Err(refusal.status()),
                 Err(_elapsed) => {
-                    Err(Refusal::OutcomeUnknown { why: format!("no answer within {deadline:?}") }.status())
+                    Err(Refusal::OutcomeUnknown { why: format!("no response within {deadline:?}") }.status())
                 }
             }
         })
@@ -169,7 +169,7 @@ fn heard(messages: Streaming<Bytes>, most_silence: Option<Duration>) -> Messages
             Some(most) => match timeout(most, messages.message()).await {
                 Ok(next) => next,
                 Err(_elapsed) => {
-                    let why = format!("nothing came for {most:?}");
+                    let why = format!("the stream was idle for {most:?}");
                     return Some((Err(Refusal::OutcomeUnknown { why }), None));
                 }
             },

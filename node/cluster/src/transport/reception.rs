@@ -114,7 +114,7 @@ impl UnaryService<Bytes> for Door {
             let address = request.extensions().get::<Visitor>().map(|visitor| visitor.address);
             let admitted = timeout(DEADLINE, door.admit(request.get_ref())).await;
             let admitted = admitted.unwrap_or_else(|_| {
-                Err(Refusal::OutcomeUnknown { why: format!("no id within {DEADLINE:?}") })
+                Err(Refusal::OutcomeUnknown { why: format!("no node id was assigned within {DEADLINE:?}") })
             });
             match &admitted {
                 Ok(admission) => tracing::info!(?address, "admitted node {} to the cluster", admission.node),
@@ -130,7 +130,7 @@ impl Door {
         let JoinRequest { pass, request, public_key, member } = unpack(message)?;
         let cluster = self.keys.current().name.cluster;
         let reception =
-            self.reception.as_ref().ok_or_else(|| Refusal::failed("this node does not let anybody in"))?;
+            self.reception.as_ref().ok_or_else(|| Refusal::failed("this node does not accept joins"))?;
         let Batcher { token, authority, secret } = (reception.batcher)()?;
         token.admits(&pass, cluster, SystemTime::now()).map_err(Refusal::Barred)?;
         let node = (reception.register)(Applicant { request, member }).await?;

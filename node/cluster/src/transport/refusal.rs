@@ -14,7 +14,7 @@ use crate::state::nodes::Member;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Refusal {
     /// The call is addressed to another cluster.
-    #[error("this is a node of cluster {here}, the call is for cluster {asked}")]
+    #[error("this is a node of cluster {here}, but the call is for cluster {asked}")]
     OtherCluster {
         /// This node's cluster.
         here: ClusterId,
@@ -22,7 +22,7 @@ pub enum Refusal {
         asked: ClusterId,
     },
     /// The call is addressed to another node, which probably had this address before.
-    #[error("this is node {here}, the call is for node {asked}")]
+    #[error("this is node {here}, but the call is for node {asked}")]
     OtherNode {
         /// This node's id.
         here: u64,
@@ -30,7 +30,7 @@ pub enum Refusal {
         asked: u64,
     },
     /// The sender in the call does not match the caller's certificate.
-    #[error("the call claims to be from node {claimed}, the certificate is node {certificate}'s")]
+    #[error("the call claims to be from node {claimed}, but the certificate names node {certificate}")]
     NotYourName {
         /// The node id in the certificate.
         certificate: u64,
@@ -47,7 +47,7 @@ pub enum Refusal {
     #[error("{0}")]
     Barred(Barred),
     /// The protocol version is not supported.
-    #[error("version {got} of the protocol between nodes is not known here; version {known} is")]
+    #[error("unsupported cluster protocol version {got}; this node supports version {known}")]
     Version {
         /// The supported version.
         known: u8,
@@ -55,13 +55,13 @@ pub enum Refusal {
         got: u8,
     },
     /// The RPC method is unknown or has no handler.
-    #[error("there is no call `{path}`")]
+    #[error("unknown RPC `{path}`")]
     NoSuchCall {
         /// The requested gRPC path.
         path: String,
     },
     /// The message cannot be decoded.
-    #[error("can't be read: {why}")]
+    #[error("malformed message: {why}")]
     Malformed {
         /// What was expected and what was received.
         why: String,
@@ -85,7 +85,7 @@ pub enum Refusal {
         what: String,
     },
     /// The call timed out or was interrupted. It may have taken effect.
-    #[error("the outcome is not known: {why}")]
+    #[error("the outcome is unknown: {why}")]
     OutcomeUnknown {
         /// The underlying error.
         why: String,
@@ -145,7 +145,7 @@ impl Refusal {
 
 fn leader_hint(leader: Option<&Leader>) -> String {
     match leader {
-        Some(Leader { node, member }) => format!("; that is node {node}, {member}"),
-        None => ", and none is known".to_owned(),
+        Some(Leader { node, member }) => format!("; the leader is node {node}, {member}"),
+        None => ", and no leader is known".to_owned(),
     }
 }

@@ -100,14 +100,14 @@ fn read_up(message: &[u8]) -> Result<Up, Refusal> {
     let (kind, group, payload) = frame(message)?;
     if kind != BATCH {
         return Err(Refusal::malformed(format!(
-            "expected a batch ({BATCH:#04x}), the kind {kind:#04x} came"
+            "expected a batch ({BATCH:#04x}), got type {kind:#04x}"
         )));
     }
     let Command::Batches(batches) = decode_command(payload).map_err(Refusal::malformed)? else {
-        return Err(Refusal::malformed("expected a batch, another command came"));
+        return Err(Refusal::malformed("expected a batch, got another command"));
     };
     let [batch] = <[Batch; 1]>::try_from(batches)
-        .map_err(|batches| Refusal::malformed(format!("expected one batch, {} came", batches.len())))?;
+        .map_err(|batches| Refusal::malformed(format!("expected one batch, got {}", batches.len())))?;
     Ok(Up { group, batch })
 }
 
@@ -128,7 +128,7 @@ fn read_down(message: &[u8]) -> Result<Down, Refusal> {
         ANSWER => Ok(Down::Answer { group, answer: decode_answer(payload).map_err(Refusal::malformed)? }),
         NUDGE => Ok(Down::Nudge { group, nudge: decode_nudge(payload).map_err(Refusal::malformed)? }),
         other => {
-            Err(Refusal::malformed(format!("expected an answer or a nudge, the kind {other:#04x} came")))
+            Err(Refusal::malformed(format!("expected a response or a notification, got type {other:#04x}")))
         }
     }
 }
@@ -143,7 +143,7 @@ fn framed(kind: u8, group: u32, payload: &[u8]) -> Bytes {
 
 fn frame(message: &[u8]) -> Result<(u8, u32, &[u8]), Refusal> {
     let ([kind, group @ ..], payload) = message.split_first_chunk::<5>().ok_or_else(|| {
-        Refusal::malformed(format!("expected kind and group, {} bytes came", message.len()))
+        Refusal::malformed(format!("expected a type and a group, got {} bytes", message.len()))
     })?;
     Ok((*kind, u32::from_be_bytes(*group), payload))
 }

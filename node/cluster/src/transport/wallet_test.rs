@@ -79,12 +79,12 @@ fn what_is_no_batch_is_refused() {
     #[rustfmt::skip]
     let cases = [
         // message                                   expected
-        (Bytes::new(),                               "0 bytes came"),
-        (batch.slice(..4),                           "4 bytes came"),
+        (Bytes::new(),                               "got 0 bytes"),
+        (batch.slice(..4),                           "got 4 bytes"),
         (batch.slice(..batch.len() - 1),             "a command of version"),
-        (write_down(&nudge()).unwrap(),              "the kind 0x4e came"),
-        (command(&Command::Tick),                    "expected a batch, another"),
-        (command(&two),                              "expected one batch, 2 came"),
+        (write_down(&nudge()).unwrap(),              "got type 0x4e"),
+        (command(&Command::Tick),                    "expected a batch, got another"),
+        (command(&two),                              "expected one batch, got 2"),
     ];
     for (message, expected) in cases {
         let error = read_up(&message).unwrap_err().to_string();

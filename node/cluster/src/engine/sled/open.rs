@@ -193,7 +193,7 @@ fn verify(db: &Db) -> io::Result<Held> {
             let place = held.reached().index.map_or("the start".to_owned(), |last| format!("entry {last}"));
             let (expected, came) = (held.chain, whole.before);
             return Err(damage(format!(
-                "broken checksum chain after {place}: expected {expected:08x}, entry {index} links to {came:08x}:08x} came"
+                "broken checksum chain after {place}: expected {expected:08x}, entry {index} links to {came:08x}"
             )));
         }
         held.range = Some((held.range.map_or(index, |(first, _)| first), index));

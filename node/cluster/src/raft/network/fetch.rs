@@ -94,7 +94,7 @@ impl Download {
                     tally.close(bytes, checksum)?;
                     return Ok(blocking(move || part.finish()).await?);
                 }
-                (_, None) => return Err(Refusal::malformed("expected a snapshot's head first").into()),
+                (_, None) => return Err(Refusal::malformed("expected the snapshot header first").into()),
             });
         }
         Err(CallError::Broken { why: "the snapshot stream ended early".to_owned() })
@@ -108,7 +108,7 @@ pub(super) fn serve(handlers: &mut Handlers, served: &Served) {
         let served = served.clone();
         async move {
             let first =
-                messages.next().await.ok_or_else(|| Refusal::malformed("no snapshot was asked for"))?;
+                messages.next().await.ok_or_else(|| Refusal::malformed("the fetch request is missing"))?;
             let mut wish: Wish = unpack(&first?)?;
             if wish.parts == 0 {
                 wish.of.meta = as_new_as(&served, &wish.of.meta).await?;
@@ -122,7 +122,7 @@ pub(super) fn serve(handlers: &mut Handlers, served: &Served) {
 /// entries, triggers a snapshot and refuses with `Busy`.
 async fn as_new_as(Served { raft, .. }: &Served, wanted: &SnapshotHead) -> Result<SnapshotHead, Refusal> {
     if raft.metrics().borrow_watched().last_applied < wanted.last_log_id {
-        return Err(Refusal::failed("this node is behind, too"));
+        return Err(Refusal::failed("this node has not applied the requested entries either"));
     }
     let newest = raft.with_raft_state(|state| state.snapshot_meta.clone()).await.map_err(Refusal::failed)?;
     if newest.last_log_id >= wanted.last_log_id {

@@ -60,15 +60,15 @@ pub(super) fn end(bytes: u64, checksum: u32) -> Bytes {
 
 pub(super) fn read(message: &Bytes) -> Result<Message, Refusal> {
     let malformed = |what: &str| {
-        Err(Refusal::malformed(format!("a snapshot's {what} of {} bytes can't be read", message.len())))
+        Err(Refusal::malformed(format!("cannot decode a snapshot {what} of {} bytes", message.len())))
     };
     match message.first() {
         Some(&HEAD) => Ok(Message::Head(Box::new(unpack(&message[1..])?))),
         Some(&PART) => {
-            let Some((checksum, bytes)) = message[1..].split_first_chunk() else { return malformed("part") };
+            let Some((checksum, bytes)) = message[1..].split_first_chunk() else { return malformed("chunk") };
             let (said, found) = (u32::from_be_bytes(*checksum), crc32fast::hash(bytes));
             if said != found {
-                let text = format!("a snapshot's part has the checksum {found:08x}, {said:08x} was expected");
+                let text = format!("a snapshot chunk has checksum {found:08x}, expected {said:08x}");
                 return Err(Refusal::malformed(text));
             }
             Ok(Message::Part(message.slice(5..)))
@@ -79,9 +79,9 @@ pub(super) fn read(message: &Bytes) -> Result<Message, Refusal> {
                     let (bytes, checksum) = (u64::from_be_bytes(*bytes), u32::from_be_bytes(checksum));
                     Ok(Message::End { bytes, checksum })
                 }
-                Err(_other_length) => malformed("end"),
+                Err(_other_length) => malformed("trailer"),
             },
-            None => malformed("end"),
+            None => malformed("trailer"),
         },
         Some(_) | None => malformed("message"),
     }
@@ -104,7 +104,7 @@ impl Tally {
     pub(super) fn add(&mut self, part: &[u8]) -> Result<(), Refusal> {
         self.bytes += part.len() as u64;
         if self.bytes > self.expected {
-            let text = format!("expected a snapshot of {} bytes, {} came already", self.expected, self.bytes);
+            let text = format!("expected a snapshot of {} bytes, already got {}", self.expected, self.bytes);
             return Err(Refusal::malformed(text));
         }
         self.checksum.update(part);
@@ -118,7 +118,7 @@ impl Tally {
             return Ok(());
         }
         Err(Refusal::malformed(format!(
-            "expected a snapshot of {} bytes with the checksum {checksum:08x}, {} with {found:08x} came",
+            "expected a snapshot of {} bytes with checksum {checksum:08x}, got {} with {found:08x}",
             self.expected, self.bytes
         )))
     }

@@ -98,7 +98,7 @@ fn streaming(error: RPCError<Types>) -> StreamingError<Types> {
 /// installed.
 pub(super) async fn receive(mut messages: Messages, shelf: &Shelf) -> Result<(Head, SnapshotFile), Refusal> {
     let Message::Head(head) = next(&mut messages).await? else {
-        return Err(Refusal::malformed("expected a snapshot's head first"));
+        return Err(Refusal::malformed("expected the snapshot header first"));
     };
     let shelf = shelf.clone();
     let mut part = blocking(move || shelf.begin()).await?;
@@ -113,13 +113,13 @@ pub(super) async fn receive(mut messages: Messages, shelf: &Shelf) -> Result<(He
                 tally.close(bytes, checksum)?;
                 return Ok((*head, blocking(move || part.finish()).await?));
             }
-            Message::Head(_) => return Err(Refusal::malformed("a snapshot's head came twice")),
+            Message::Head(_) => return Err(Refusal::malformed("received the snapshot header twice")),
         }
     }
 }
 
 async fn next(messages: &mut Messages) -> Result<Message, Refusal> {
-    let cut = || Refusal::malformed("a snapshot was cut off before its end");
+    let cut = || Refusal::malformed("the snapshot stream ended early");
     parts::read(&messages.next().await.ok_or_else(cut)??)
 }
 
@@ -132,7 +132,7 @@ pub(super) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> Result<T, Refusal> {
     let done = spawn_blocking(work).await.map_err(Refusal::failed)?;
-    done.map_err(|error| Refusal::failed(format!("can't receive the snapshot: {error}")))
+    done.map_err(|error| Refusal::failed(format!("cannot receive the snapshot: {error}")))
 }
 
 #[cfg(test)]

@@ -110,16 +110,16 @@ async fn what_is_changed_cut_or_out_of_order_is_refused() {
     let cases = [
         // messages                                                        expected
         (vec![head(1500), first.clone(), second.clone(), end.clone()],     None),
-        (vec![head(1500), flipped, second.clone(), end.clone()],           Some("was expected")),    // a flipped byte
-        (vec![head(1500), second.clone(), first.clone(), end.clone()],     Some("with the checksum")), // parts changed places
+        (vec![head(1500), flipped, second.clone(), end.clone()],           Some("chunk has checksum")),    // a flipped byte
+        (vec![head(1500), second.clone(), first.clone(), end.clone()],     Some("with checksum")), // parts changed places
         (vec![head(1500), first.clone(), end.clone()],                     Some("1000 with")),       // a part is missing
-        (vec![head(1500), first.clone(), second.clone()],                  Some("cut off")),         // the end is missing
-        (vec![head(1000), first.clone(), second.clone(), end.clone()],     Some("1500 came already")), // more than it said
-        (vec![first.clone(), second.clone(), end.clone()],                 Some("head first")),      // no head
-        (vec![head(1500), first.clone(), head(1500), end.clone()],         Some("came twice")),
-        (vec![head(1500), first.clone(), Bytes::from_static(b"?")],        Some("can't be read")),
-        (vec![head(1500), first.clone(), end.slice(..5)],                  Some("can't be read")),
-        (vec![],                                                           Some("cut off")),
+        (vec![head(1500), first.clone(), second.clone()],                  Some("ended early")),         // the end is missing
+        (vec![head(1000), first.clone(), second.clone(), end.clone()],     Some("already got 1500")), // more than it said
+        (vec![first.clone(), second.clone(), end.clone()],                 Some("header first")),      // no head
+        (vec![head(1500), first.clone(), head(1500), end.clone()],         Some("header twice")),
+        (vec![head(1500), first.clone(), Bytes::from_static(b"?")],        Some("cannot decode a snapshot")),
+        (vec![head(1500), first.clone(), end.slice(..5)],                  Some("cannot decode a snapshot")),
+        (vec![],                                                           Some("ended early")),
     ];
     for (messages, expected) in cases {
         let mut receiver = Receiver::start().await;
