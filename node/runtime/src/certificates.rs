@@ -1,4 +1,5 @@
-//! How the other side's certificate is checked. Whom to trust differs by connection; signatures are checked alike on all.
+//! Peer certificate verification for rustls. The trust policy varies by connection; handshake signature checks are
+//! shared.
 
 use std::fmt;
 use std::sync::Arc;
@@ -9,33 +10,33 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 
-/// What the other side shows of itself.
+/// The certificate chain that a TLS peer presented.
 #[derive(Clone, Copy, Debug)]
 pub struct Shown<'a> {
-    /// Its own certificate.
+    /// The end-entity certificate.
     pub leaf: &'a CertificateDer<'a>,
-    /// Those that lead from there to a root.
+    /// The intermediate certificates between the leaf and a root.
     pub intermediates: &'a [CertificateDer<'a>],
-    /// When it is shown.
+    /// The time at which the chain must be valid.
     pub now: UnixTime,
 }
 
-/// Which servers are trusted.
+/// A trust policy for server certificates.
 pub trait TrustServer: fmt::Debug + Send + Sync {
-    /// Whether this is the server that was called by this name. `ocsp` is what it brings along to prove that it still is.
+    /// Verifies that the chain is valid for the server name. `ocsp` is the stapled OCSP response.
     fn trust(&self, shown: Shown<'_>, called: &ServerName<'_>, ocsp: &[u8]) -> Result<(), Error>;
 }
 
-/// Which clients are trusted.
+/// A trust policy for client certificates.
 pub trait TrustClient: fmt::Debug + Send + Sync {
-    /// The authorities that are named to clients.
+    /// The CA names that are sent to clients as hints.
     fn authorities(&self) -> &[DistinguishedName];
 
-    /// Whether this is a client that may call.
+    /// Verifies a client's certificate chain.
     fn trust(&self, shown: Shown<'_>) -> Result<(), Error>;
 }
 
-/// What rustls asks.
+/// Adapts a trust policy to the verifier traits of rustls.
 #[derive(Debug)]
 pub struct Verifier<T> {
     trust: T,
@@ -43,7 +44,7 @@ pub struct Verifier<T> {
 }
 
 impl<T> Verifier<T> {
-    /// Trusts as `trust` says, and checks signatures with what `provider` has.
+    /// Creates a verifier that checks chains with `trust` and signatures with the algorithms of `provider`.
     pub fn new(trust: T, provider: Arc<CryptoProvider>) -> Arc<Self> {
         Arc::new(Self { trust, provider })
     }

@@ -1,38 +1,38 @@
-//! The clocks, in one place: everything else is handed the time.
+//! Wall-clock access, and parsing and formatting of durations. Other modules take the time as an argument.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// Seconds in an hour.
 const HOUR_S: u64 = 3_600;
 
-/// Wall-clock time since 1970-01-01 UTC, in milliseconds. For logs and ledger hours, never for order or time-outs.
+/// Milliseconds since the Unix epoch. Use for logs and ledger hours, never for ordering or timeouts.
 pub fn unix_ms() -> u64 {
     let elapsed = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// The same as a point in time.
+/// The current wall-clock time.
 pub fn now() -> jiff::Timestamp {
     let milliseconds = i64::try_from(unix_ms()).unwrap_or(i64::MAX);
     jiff::Timestamp::from_millisecond(milliseconds).unwrap_or(jiff::Timestamp::MAX)
 }
 
-/// The same as API servers write it, to the second.
+/// The current time in RFC 3339 format with second precision, as Kubernetes writes it.
 pub fn rfc3339() -> String {
     let seconds = i64::try_from(unix_ms() / 1_000).unwrap_or(i64::MAX);
     jiff::Timestamp::from_second(seconds).unwrap_or(jiff::Timestamp::MAX).to_string()
 }
 
-/// Hours since 1970-01-01 UTC.
+/// Converts Unix milliseconds to hours since the epoch.
 pub fn unix_hour(unix_ms: u64) -> u32 {
     u32::try_from(unix_ms / 1_000 / HOUR_S).unwrap_or(u32::MAX)
 }
 
-/// A time as people say it, rounded up: `13 days`, `90 minutes`.
+/// Formats a duration for humans, rounded up: `13 days`, `90 minutes`.
 pub fn in_words(time: Duration) -> String {
     const UNITS: [(u64, &str); 3] = [(24 * HOUR_S, "days"), (HOUR_S, "hours"), (60, "minutes")];
     let seconds = u64::try_from(time.as_millis().div_ceil(1_000)).unwrap_or(u64::MAX).max(1);
-    // Two of a unit say enough; one and a bit does not.
+    // Use the largest unit that fits twice, so that rounding up stays reasonably accurate.
     match UNITS.into_iter().find(|(unit, _)| seconds >= 2 * unit) {
         Some((unit, name)) => format!("{} {name}", seconds.div_ceil(unit)),
         None if seconds == 1 => "1 second".to_owned(),
@@ -40,10 +40,9 @@ pub fn in_words(time: Duration) -> String {
     }
 }
 
-/// Longer than anybody waits.
 const LONGEST: Duration = Duration::from_hours(24);
 
-/// A time as people write it: `250ms`, `1.5s`, `2m`, `1h`.
+/// Parses a duration such as `250ms`, `1.5s`, `2m` or `1h`.
 pub fn duration(text: &str) -> Result<Duration, &'static str> {
     const EXPECTED: &str = "a duration such as 250ms, 1.5s or 2m";
     let split = text.find(|c: char| c.is_ascii_alphabetic()).ok_or(EXPECTED)?;
@@ -59,17 +58,17 @@ pub fn duration(text: &str) -> Result<Duration, &'static str> {
     let number: f64 = number.parse().map_err(|_| EXPECTED)?;
     match Duration::try_from_secs_f64(number * scale) {
         Ok(duration) if duration <= LONGEST => Ok(duration),
-        Ok(_) => Err("a duration of at most a day"),
+        Ok(_) => Err("a duration of at most 24h"),
         Err(_) => Err(EXPECTED),
     }
 }
 
-/// The same; a bare number counts seconds.
+/// Like [`duration`], but a number without a unit means seconds.
 pub fn seconds(text: &str) -> Result<Duration, &'static str> {
     duration(text).or_else(|why| duration(&format!("{text}s")).map_err(|_| why))
 }
 
-/// The same; a bare number counts milliseconds.
+/// Like [`duration`], but a number without a unit means milliseconds.
 pub fn milliseconds(text: &str) -> Result<Duration, &'static str> {
     duration(text).or_else(|why| duration(&format!("{text}ms")).map_err(|_| why))
 }

@@ -1,11 +1,11 @@
-//! How many files this process may have open. Connections are files too, and the log needs some of its own.
+//! The open-file limit and free disk space. Connections and the log both need file descriptors.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// More than any node needs.
+/// Upper bound for the open-file limit; more than any node needs.
 const MOST: u64 = 1 << 20;
 
-/// Raises the limit as far as this user may, and returns it. Many machines begin with 1,024, for the sake of programs of old.
+/// Raises the soft open-file limit to the hard limit and returns the result. Many systems default to 1,024.
 pub fn raise_limit() -> u64 {
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
     let now = current.unwrap_or(MOST);
@@ -19,7 +19,7 @@ pub fn raise_limit() -> u64 {
     }
 }
 
-/// The room on a folder's disk, where that can be told.
+/// Returns the free space on the file system that contains `folder`, if known.
 pub fn free_bytes(folder: &std::path::Path) -> Option<u64> {
     let disk = rustix::fs::statvfs(folder).ok().filter(|disk| disk.f_blocks > 0)?;
     Some(disk.f_bavail.saturating_mul(disk.f_frsize))

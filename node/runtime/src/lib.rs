@@ -1,5 +1,5 @@
-//! What every part of a node stands on: the clocks, the workers, tasks that a stop waits for, the signals that end a node,
-//! how certificates are checked, and how many files may be open.
+//! Runtime support for a node: clocks, worker threads, tracked tasks, shutdown signals, certificate verification and
+//! file limits.
 
 pub mod certificates;
 pub mod clock;

@@ -1,12 +1,13 @@
-//! The signals that end a node. Who hears them once is not ended by them any more: from then on, every wait has to listen.
+//! Shutdown signals. Installing the handlers disables default termination, so every later wait must also watch for
+//! shutdown.
 
 use std::future::Future;
 
 use tokio::signal::unix::{SignalKind, signal};
 
-/// Ends when SIGTERM or SIGINT comes after this call.
+/// Returns a future that completes on the first SIGTERM or SIGINT after this call.
 pub fn told_to_stop() -> Result<impl Future<Output = ()>, String> {
-    let listen = |kind| signal(kind).map_err(|error| format!("signals can't be heard: {error}"));
+    let listen = |kind| signal(kind).map_err(|error| format!("cannot install a signal handler: {error}"));
     let mut terminate = listen(SignalKind::terminate())?;
     let mut interrupt = listen(SignalKind::interrupt())?;
     Ok(async move {

@@ -1,16 +1,16 @@
-//! Every task starts here: with a name for its logs, and counted, so that a stop can wait for all of them.
+//! Spawns named tasks and tracks them, so that shutdown can wait for all of them.
 
 use std::future::Future;
 
 use tokio::sync::mpsc;
 
-/// Hands out tickets; [`Tasks::ended`] waits until all are back.
+/// Tracks tasks. Each task holds a clone of the sender, so the channel closes when the last task ends.
 pub struct Tasks {
     ticket: mpsc::Sender<()>,
     returned: mpsc::Receiver<()>,
 }
 
-/// Starts tasks that a stop waits for.
+/// Spawns tasks that shutdown waits for.
 #[derive(Clone)]
 pub struct Spawner {
     ticket: mpsc::Sender<()>,
@@ -24,12 +24,12 @@ impl Default for Tasks {
 }
 
 impl Tasks {
-    /// For those who start some.
+    /// Returns a handle for spawning tracked tasks.
     pub fn spawner(&self) -> Spawner {
         Spawner { ticket: self.ticket.clone() }
     }
 
-    /// Waits until no task is left. No more can be started by then, once the spawners are gone.
+    /// Waits until all tasks have ended and all spawners are dropped.
     pub async fn ended(self) {
         let Self { ticket, mut returned } = self;
         drop(ticket);
@@ -38,12 +38,12 @@ impl Tasks {
 }
 
 impl Spawner {
-    /// Starts a task. A panic in it is logged and ends only it.
+    /// Spawns a task. A panic is logged and ends only that task.
     pub fn spawn(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
         self.spawn_on(&tokio::runtime::Handle::current(), name, task);
     }
 
-    /// The same, on the runtime of `handle`.
+    /// Like [`Self::spawn`], but on the runtime of `handle`.
     pub fn spawn_on(
         &self,
         handle: &tokio::runtime::Handle,

@@ -1,6 +1,6 @@
-//! Workers: one thread a core, each with a runtime of its own that shares nothing with the others. A client connection
-//! lives on one worker, and so do the upstream connections that it uses: nobody is woken on another core, which costs
-//! more than all the rest of a small request.
+//! Worker threads: one per core, each with its own single-threaded runtime. A client connection and the upstream
+//! connections that it uses stay on one worker. This avoids cross-core wakeups, which cost more than the rest of a
+//! small request.
 
 use std::cell::Cell;
 use std::io;
@@ -15,8 +15,8 @@ thread_local! {
     static INDEX: Cell<usize> = const { Cell::new(0) };
 }
 
-/// Cost expressions are evaluated on workers, and recurse: the deepest that is accepted takes half of this in a debug
-/// build.
+/// Cost expressions are evaluated recursively on workers. The deepest accepted expression uses half of this stack in a
+/// debug build.
 const STACK_BYTES: usize = 8 * 1024 * 1024;
 
 /// The workers of this node.
@@ -29,7 +29,7 @@ pub struct Workers {
 }
 
 impl Workers {
-    /// Starts `count` of them.
+    /// Starts `count` worker threads.
     pub fn start(count: usize) -> io::Result<Self> {
         let (stop, stopped) = watch::channel(false);
         let mut handles = Vec::with_capacity(count);
@@ -52,7 +52,7 @@ impl Workers {
         })
     }
 
-    /// Ends them all and waits for it; what still runs is dropped, and so settled.
+    /// Stops all workers and joins their threads. Running requests are dropped, which settles them.
     pub fn stop(&self) {
         let _all_hear = self.stop.send(true);
         for thread in self.threads.lock().unwrap_or_else(PoisonError::into_inner).drain(..) {
@@ -60,14 +60,14 @@ impl Workers {
         }
     }
 
-    /// The worker whose turn it is.
+    /// Returns the next worker in round-robin order.
     pub fn next(&self) -> &Handle {
         let turn = self.turn.fetch_add(1, Ordering::Relaxed);
         &self.handles[turn % self.handles.len()]
     }
 }
 
-/// The number of the worker that this thread is; 0 on other threads.
+/// Returns the index of the current worker thread, or 0 on other threads.
 pub fn index() -> usize {
     INDEX.get()
 }

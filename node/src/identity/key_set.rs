@@ -1,7 +1,7 @@
-//! Sets of public keys (RFC 7517), as issuers of tokens publish them.
+//! JSON Web Key Sets (JWKS, RFC 7517): the public keys of a token issuer.
 //!
-//! A key says which algorithms it may be used with, by its kind and by its own `alg`; what a token says of itself only picks
-//! among those. Keys that both sides would have to know (`oct`) are none.
+//! A key's type and its `alg` determine the allowed algorithms. The token's `alg` header only selects among those.
+//! Symmetric keys (`oct`) are ignored.
 
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
@@ -9,10 +9,10 @@ use ring::rsa::PublicKeyComponents;
 use ring::signature::{self, RsaParameters, UnparsedPublicKey, VerificationAlgorithm};
 use serde::Deserialize;
 
-/// Keys of one set that are looked at; more are not kept.
+/// Keys beyond this limit are ignored.
 const MOST_KEYS: usize = 100;
 
-/// A set of keys.
+/// A parsed JWKS.
 #[derive(Debug, Default)]
 pub(crate) struct KeySet {
     keys: Vec<Key>,
@@ -21,7 +21,7 @@ pub(crate) struct KeySet {
 #[derive(Debug)]
 struct Key {
     id: Option<String>,
-    /// None: any that its kind allows.
+    /// `None` allows any algorithm that the key type supports.
     algorithm: Option<String>,
     public: Public,
 }
@@ -34,7 +34,7 @@ enum Public {
     Ed25519(Vec<u8>),
 }
 
-/// A key as it is written (RFC 7517, section 4, and RFC 7518, section 6).
+/// A JSON Web Key (RFC 7517, section 4, and RFC 7518, section 6).
 #[derive(Deserialize)]
 struct Written {
     kty: String,
@@ -48,29 +48,29 @@ struct Written {
     y: Option<String>,
 }
 
-/// Whether a signature is one of the set's.
+/// The result of verifying a signature against a key set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
     Signed,
-    /// A key that could have made it did not.
+    /// At least one key matches the key ID and algorithm, but none verifies the signature.
     Forged,
-    /// The set has no such key.
+    /// No key matches the key ID and algorithm.
     NoKey,
 }
 
 impl KeySet {
-    /// Reads a set. Keys that can't be used are passed over, as the standard asks for.
+    /// Parses a JWKS. Unusable keys are skipped, as the RFC requires.
     pub(crate) fn parse(json: &[u8]) -> Result<Self, String> {
         #[derive(Deserialize)]
         struct Set {
             keys: Vec<serde_json::Value>,
         }
-        let set: Set = serde_json::from_slice(json).map_err(|error| format!("no key set: {error}"))?;
+        let set: Set = serde_json::from_slice(json).map_err(|error| format!("invalid JWKS: {error}"))?;
         let written = set.keys.into_iter().filter_map(|key| serde_json::from_value(key).ok());
         Ok(Self { keys: written.filter_map(Key::read).take(MOST_KEYS).collect() })
     }
 
-    /// Looks for the key of a signature.
+    /// Verifies a signature with each key that matches the algorithm and key ID.
     pub(crate) fn verify(
         &self,
         (algorithm, id): (&str, Option<&str>),
@@ -108,7 +108,7 @@ impl Key {
         Some(Self { id: kid, algorithm: alg, public })
     }
 
-    /// None: the key is not for this algorithm.
+    /// Returns `None` if the key does not support the algorithm.
     fn verify(&self, algorithm: &str, text: &[u8], signature: &[u8]) -> Option<bool> {
         if self.algorithm.as_deref().is_some_and(|own| own != algorithm) {
             return None;

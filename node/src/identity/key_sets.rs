@@ -1,5 +1,5 @@
-//! Key sets of issuers: those that are written in a policy, and those that are fetched, kept, and fetched again when they
-//! are old or a token names a key that is not there. However many tokens name such keys, an issuer is asked once in a while.
+//! A cache of issuers' key sets, both inline and remote. A remote set is fetched again when it is stale or a token
+//! names an unknown key. Fetches are rate-limited, however many tokens name unknown keys.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -16,22 +16,23 @@ use tollgate_upstream::connect::{Connector, Reach};
 
 use super::key_set::KeySet;
 
-/// A set is fetched anew after this long: Envoy Gateway's default.
+/// How long a fetched set stays fresh. Matches Envoy Gateway's default.
 const FRESH: Duration = Duration::from_mins(5);
-/// An issuer is not asked again sooner, whatever tokens name.
+/// The minimum time between two fetches of the same set.
 const PAUSE: Duration = Duration::from_secs(10);
 const TIMEOUT: Duration = Duration::from_secs(5);
 const LONGEST_SET: usize = 1024 * 1024;
-/// Sets that are kept; past it, all are read again.
+/// When the cache reaches this size, it is cleared.
 const MOST_SETS: usize = 1_000;
 
-/// See the file's purpose.
+/// Key sets, indexed by their inline text or URLs.
 #[derive(Default)]
 pub(crate) struct KeySets {
     sets: Mutex<HashMap<String, Arc<Slot>>>,
 }
 
-/// One set. Whoever finds that it is missing, or lacks a key, waits for it; nobody waits for one that is only old.
+/// One cached set. Callers wait for a fetch if the set is missing or lacks a key. A stale set is refreshed in the
+/// background.
 #[derive(Default)]
 struct Slot {
     state: Mutex<State>,
@@ -41,23 +42,23 @@ struct Slot {
 #[derive(Default)]
 struct State {
     set: Option<Arc<KeySet>>,
-    /// Where the set was found, if the issuer had to be asked.
+    /// The issuer's discovery document, if the set was found through discovery.
     metadata: Option<Bytes>,
     fetched: Option<Instant>,
     tried: Option<Instant>,
 }
 
-/// What a caller has seen.
+/// Whether the caller accepts the cached set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Wanted {
-    /// Whatever there is, if it is fresh.
+    /// Use the cached set, and refresh it in the background if it is stale.
     Any,
-    /// Newer than what was there: it lacks a key.
+    /// Fetch the set again, because the cached one lacks a key.
     Newer,
 }
 
 impl KeySets {
-    /// The keys of an issuer.
+    /// Returns an issuer's key set.
     pub(crate) async fn of(&self, jwks: &Jwks, wanted: Wanted) -> Result<Arc<KeySet>, String> {
         let slot = self.slot(jwks);
         if let Jwks::Local(text) = jwks {
@@ -69,10 +70,10 @@ impl KeySets {
             slot.refresh(jwks, wanted).await;
         }
         let set = slot.state().set.clone();
-        set.ok_or_else(|| "the keys of its issuer can't be fetched".to_owned())
+        set.ok_or_else(|| "cannot fetch the issuer's JWKS".to_owned())
     }
 
-    /// What an issuer says of itself, as JSON.
+    /// Returns the issuer's discovery document as JSON.
     pub(crate) async fn metadata(&self, jwks: &Jwks) -> Option<Bytes> {
         let slot = self.slot(jwks);
         slot.refresh(jwks, Wanted::Any).await;
@@ -100,7 +101,7 @@ impl Slot {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// An old set is better than none: it stays where there is no new one.
+    /// Fetches the set if a fetch is due. On failure, the old set is kept.
     async fn refresh(self: &Arc<Self>, jwks: &Jwks, wanted: Wanted) {
         let has_old = {
             let mut state = self.state();
@@ -122,7 +123,7 @@ impl Slot {
         {
             let mut state = self.state();
             if !state.is_due(wanted) {
-                return; // Somebody else did it meanwhile.
+                return; // Another task fetched it while this one waited.
             }
             state.tried = Some(Instant::now());
         }
@@ -131,13 +132,13 @@ impl Slot {
 
     async fn fetch(&self, jwks: &Jwks) {
         let fetched = tokio::time::timeout(TIMEOUT, fetch_set(jwks)).await;
-        match fetched.unwrap_or_else(|_| Err(format!("no answer within {} s", TIMEOUT.as_secs()))) {
+        match fetched.unwrap_or_else(|_| Err(format!("no response within {} s", TIMEOUT.as_secs()))) {
             Ok((set, metadata)) => {
                 let mut state = self.state();
                 (state.set, state.fetched) = (Some(Arc::new(set)), Some(Instant::now()));
                 state.metadata = metadata;
             }
-            Err(error) => tracing::warn!(%error, "the keys of an issuer could not be fetched"),
+            Err(error) => tracing::warn!(%error, "cannot fetch the JWKS of a token issuer"),
         }
     }
 }
@@ -150,7 +151,7 @@ impl State {
     }
 }
 
-/// A set, and what its issuer says of itself, if that says where it is.
+/// Fetches a key set. Also returns the discovery document, if one was used.
 async fn fetch_set(jwks: &Jwks) -> Result<(KeySet, Option<Bytes>), String> {
     let (uri, metadata) = match jwks {
         Jwks::Local(text) => return Ok((KeySet::parse(text.as_bytes())?, None)),
@@ -164,13 +165,13 @@ async fn fetch_set(jwks: &Jwks) -> Result<(KeySet, Option<Bytes>), String> {
     set.map(|set| (set, metadata)).map_err(|error| format!("{uri}: {error}"))
 }
 
-/// The first metadata that say where the issuer's keys are, and where that is.
+/// Returns the first discovery document that has a `jwks_uri`, and that URI.
 async fn discover(places: &[String]) -> Result<(Bytes, String), String> {
     let mut faults = Vec::new();
     for place in places {
         let found = fetch(place).await.and_then(|text| {
             let metadata: Value = serde_json::from_slice(&text).map_err(|error| error.to_string())?;
-            let uri = metadata["jwks_uri"].as_str().ok_or("it names no jwks_uri")?;
+            let uri = metadata["jwks_uri"].as_str().ok_or("the discovery document has no jwks_uri")?;
             Ok((text, uri.to_owned()))
         });
         match found {
@@ -182,18 +183,18 @@ async fn discover(places: &[String]) -> Result<(Bytes, String), String> {
 }
 
 async fn fetch(uri: &str) -> Result<Bytes, String> {
-    let uri: Uri = uri.parse().map_err(|error| format!("no address: {error}"))?;
+    let uri: Uri = uri.parse().map_err(|error| format!("invalid URL: {error}"))?;
     let connector = Connector::new(&Reach::other(&uri, Egress::Surroundings))?;
-    // Not kept: it is used once in minutes, each time perhaps on another worker.
+    // No connection pooling: fetches are minutes apart and may run on different workers.
     let client: Client<_, Empty<Bytes>> =
         Client::builder(TokioExecutor::new()).pool_max_idle_per_host(0).build(connector);
     let request = Request::get(uri).header(header::ACCEPT, "application/json").body(Empty::new());
     let request = request.map_err(|error| error.to_string())?;
     let response = client.request(request).await.map_err(|error| error.to_string())?;
     if !response.status().is_success() {
-        return Err(format!("it answered {}", response.status()));
+        return Err(format!("unexpected status {}", response.status()));
     }
     let body = Limited::new(response.into_body(), LONGEST_SET).collect().await;
-    let body = body.map_err(|error| format!("its answer broke off: {error}"))?;
+    let body = body.map_err(|error| format!("cannot read the response body: {error}"))?;
     Ok(body.to_bytes())
 }

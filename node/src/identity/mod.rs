@@ -1,4 +1,5 @@
-//! What callers present, and what it proves: apart from requests, so that it can be tried without one.
+//! Extraction and verification of client credentials. Separate from the request pipeline, so that it can be tested
+//! alone.
 
 pub(crate) mod consumer;
 mod key_set;

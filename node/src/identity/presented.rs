@@ -1,20 +1,20 @@
-//! Where a key or a token stands in a request, and how it is taken out: what a client presented to us is for nobody
-//! behind us.
+//! Finds an API key or token in a request, and removes it so that it is never forwarded upstream.
 
 use std::borrow::Cow;
 use std::sync::LazyLock;
 
 use http::uri::PathAndQuery;
 use http::{HeaderMap, HeaderName, HeaderValue, Uri, header};
+use percent_encoding::percent_decode_str;
 use tollgate_crds::KeySource;
 
-/// A request, as far as keys may stand in it.
+/// The parts of a request that can contain a credential.
 pub(crate) struct Places<'a> {
     pub(crate) headers: &'a HeaderMap,
     pub(crate) query: &'a str,
 }
 
-/// Where the SDKs of all dialects put a key when nobody tells them otherwise.
+/// The locations where the SDKs of all dialects send an API key by default.
 pub(crate) fn usual() -> &'static [KeySource] {
     static SOURCES: LazyLock<[KeySource; 5]> = LazyLock::new(|| {
         let header = |name, prefix: &'static str| KeySource::Header {
@@ -33,7 +33,7 @@ pub(crate) fn usual() -> &'static [KeySource] {
 }
 
 impl<'a> Places<'a> {
-    /// What stands in one place; None where nothing does.
+    /// Returns the value at `source`, or `None` if it is missing or empty.
     pub(crate) fn find(&self, source: &KeySource) -> Option<Cow<'a, str>> {
         let found = match source {
             KeySource::Header { name, prefix } => Cow::Borrowed(self.header(name, prefix)?),
@@ -43,7 +43,8 @@ impl<'a> Places<'a> {
         (!found.is_empty()).then_some(found)
     }
 
-    /// What stands in a header, without its prefix: a scheme is the same in any letter case (RFC 9110, section 11.1).
+    /// Returns a header's value without `prefix`. The prefix is case-insensitive, like an auth scheme (RFC 9110,
+    /// section 11.1).
     pub(crate) fn header(&self, name: &HeaderName, prefix: &str) -> Option<&'a str> {
         let text = self.headers.get(name)?.to_str().ok()?.trim();
         let begins = text.get(..prefix.len()).is_some_and(|start| start.eq_ignore_ascii_case(prefix));
@@ -64,7 +65,7 @@ impl<'a> Places<'a> {
     }
 }
 
-/// Takes what stood in a place out of the request.
+/// Removes the credential at `source` from the request.
 pub(crate) fn take_out(source: &KeySource, (headers, uri): (&mut HeaderMap, &mut Uri)) {
     match source {
         KeySource::Header { name, .. } => {
@@ -94,16 +95,7 @@ fn decoded(text: &str) -> Cow<'_, str> {
     if !text.contains(['%', '+']) {
         return Cow::Borrowed(text);
     }
-    let bytes = text.as_bytes();
-    let mut plain = Vec::with_capacity(bytes.len());
-    let mut at = 0;
-    while at < bytes.len() {
-        let hex = text.get(at + 1..at + 3).filter(|_| bytes[at] == b'%');
-        let escaped = hex.and_then(|hex| u8::from_str_radix(hex, 16).ok());
-        plain.push(escaped.unwrap_or(if bytes[at] == b'+' { b' ' } else { bytes[at] }));
-        at += if escaped.is_some() { 3 } else { 1 };
-    }
-    Cow::Owned(String::from_utf8_lossy(&plain).into_owned())
+    Cow::Owned(percent_decode_str(&text.replace('+', " ")).decode_utf8_lossy().into_owned())
 }
 
 #[cfg(test)]

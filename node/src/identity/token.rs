@@ -1,4 +1,4 @@
-//! Tokens (JSON Web Tokens, RFC 7519) and what must hold of one before it proves anything.
+//! Parses and validates JSON Web Tokens (JWT, RFC 7519).
 
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
@@ -8,18 +8,18 @@ use tollgate_crds::Issuer;
 
 use super::key_set::{KeySet, Verdict};
 
-/// Clocks of an issuer and of ours may differ by this much.
+/// Allowed clock skew between the issuer and this node.
 const LEEWAY_S: u64 = 60;
-/// A longer token is none: headers of this size are refused by most servers.
+/// Longer tokens are rejected. Most servers refuse headers of this size.
 const LONGEST: usize = 16 * 1024;
-/// Subjects end up in the ledger, which keeps them.
+/// Bounded because the ledger stores subjects.
 const LONGEST_SUBJECT: usize = 256;
 
-/// A token, taken apart. Nothing of it is true before [`Token::verify`] says so.
+/// A parsed JWT. Do not trust its contents until [`Token::verify`] succeeds.
 #[derive(Debug)]
 pub(crate) struct Token<'a> {
     header: Header,
-    /// What is signed.
+    /// The signed part: `header.payload`.
     text: &'a str,
     signature: Vec<u8>,
     claims: Value,
@@ -32,47 +32,44 @@ struct Header {
     crit: Option<Value>,
 }
 
-/// Why a token proves nothing.
+/// The reason a token is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Unfit {
-    /// It is no token at all.
+    /// The token is not a well-formed JWT.
     Malformed,
-    /// It says that it must not be understood without what we do not know.
+    /// The token has a `crit` header. No extensions are supported.
     Critical,
-    /// No key of the issuer's has signed it.
     Forged,
-    /// The issuer has no such key, or not yet.
+    /// The issuer's key set has no matching key. The cached set may be out of date.
     NoKey,
-    /// Another issuer's.
     Issuer,
-    /// For others.
     Audience,
     Expired,
-    /// It begins later.
+    /// The `nbf` claim is in the future.
     TooEarly,
-    /// It says of nobody.
+    /// The `sub` claim is missing, empty or too long.
     NoSubject,
 }
 
 impl Unfit {
-    /// For the client.
+    /// The message for the client.
     pub(crate) const fn reason(self) -> &'static str {
         match self {
-            Self::Malformed => "it is not a signed JSON Web Token",
-            Self::Critical => "it has critical headers that are not known here",
-            Self::Forged => "its signature is wrong",
-            Self::NoKey => "it is signed by a key that its issuer does not have",
-            Self::Issuer => "its issuer is another one",
-            Self::Audience => "it is meant for others",
-            Self::Expired => "it has expired",
-            Self::TooEarly => "it is not valid yet",
-            Self::NoSubject => "it names no subject, or one that is too long",
+            Self::Malformed => "expected a signed JSON Web Token",
+            Self::Critical => "critical headers (`crit`) are not supported",
+            Self::Forged => "the signature is invalid",
+            Self::NoKey => "the signing key is not in the issuer's JWKS",
+            Self::Issuer => "the issuer (`iss`) does not match",
+            Self::Audience => "the audience (`aud`) does not match",
+            Self::Expired => "the token has expired",
+            Self::TooEarly => "the token is not valid yet (`nbf`)",
+            Self::NoSubject => "the subject (`sub`) is missing or too long",
         }
     }
 }
 
 impl<'a> Token<'a> {
-    /// Takes a token apart.
+    /// Parses a token without verifying it.
     pub(crate) fn parse(token: &'a str) -> Result<Self, Unfit> {
         if token.len() > LONGEST {
             return Err(Unfit::Malformed);
@@ -88,23 +85,23 @@ impl<'a> Token<'a> {
         Ok(Self { header, text, signature: bytes(signature)?, claims })
     }
 
-    /// Who it says has issued it.
+    /// The `iss` claim, or an empty string.
     pub(crate) fn issuer(&self) -> &str {
         self.claims["iss"].as_str().unwrap_or_default()
     }
 
-    /// Whom it says it is about.
+    /// The `sub` claim.
     pub(crate) fn subject(&self) -> Result<&str, Unfit> {
         let subject = self.claims["sub"].as_str().unwrap_or_default();
         if (1..=LONGEST_SUBJECT).contains(&subject.len()) { Ok(subject) } else { Err(Unfit::NoSubject) }
     }
 
-    /// All that it says.
+    /// Returns all claims.
     pub(crate) fn into_claims(self) -> Value {
         self.claims
     }
 
-    /// A claim as a header would carry it.
+    /// Returns the claim at `path` as text for a header value.
     pub(crate) fn claim(&self, path: &[String]) -> Option<String> {
         match path.iter().fold(&self.claims, |value, name| &value[name.as_str()]) {
             Value::Null => None,
@@ -115,7 +112,7 @@ impl<'a> Token<'a> {
         }
     }
 
-    /// Whether it is the issuer's, for us, and of this time.
+    /// Verifies the signature, issuer, audience and validity period.
     pub(crate) fn verify(&self, issuer: &Issuer, keys: &KeySet, now_s: u64) -> Result<(), Unfit> {
         let Header { alg, kid, crit: _ } = &self.header;
         match keys.verify((alg, kid.as_deref()), self.text.as_bytes(), &self.signature) {
@@ -138,7 +135,7 @@ impl<'a> Token<'a> {
     }
 
     fn in_time(&self, now_s: u64) -> Result<(), Unfit> {
-        // Seconds, perhaps with a fraction (RFC 7519, section 2). What is no number is no time that could have come.
+        // Times are seconds and may have a fraction (RFC 7519, section 2). A non-numeric value is malformed.
         let moment = |name: &str| {
             let value = &self.claims[name];
             if value.is_null() { Ok(None) } else { value.as_f64().map(Some).ok_or(Unfit::Malformed) }

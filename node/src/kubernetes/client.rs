@@ -1,7 +1,7 @@
-//! The way to the API server, and how long it has been silent.
+//! The Kubernetes API client, with tracking of when the API server last sent data.
 //!
-//! Watchers tell of objects only. Whatever arrives (the head of an answer, an event, a bookmark) is noted here, under the path
-//! that it was asked for: an API server that hangs is silent, and nothing else tells.
+//! Watchers report only objects, so they cannot detect a hung API server. This layer records all received data
+//! (response headers, events, bookmarks) by request path.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -17,17 +17,17 @@ use kube::core::Status;
 use kube::{Client, Config};
 use tower_service::Service;
 
-/// A watch ends by itself before, so that a connection over which nothing comes is given up.
+/// Longer than a watch lasts, so that only a dead connection times out.
 const READ: Duration = Duration::from_secs(75);
-/// A server that does not answer is tried again by and by.
+/// A connection attempt that times out is retried later.
 const CONNECT: Duration = Duration::from_secs(5);
 
-/// When the last sign of life came, by path.
+/// The time of the last received data, by request path.
 #[derive(Clone, Default)]
 pub(super) struct Pulses(Arc<Mutex<BTreeMap<String, Instant>>>);
 
 impl Pulses {
-    /// How long nothing has come from there. None: nothing ever did.
+    /// Time since data was last received for `path`, or `None` if there never was any.
     pub(super) fn age(&self, path: &str) -> Option<Duration> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).get(path).map(Instant::elapsed)
     }
@@ -42,7 +42,7 @@ impl Pulses {
     }
 }
 
-/// The client, as KUBECONFIG or the pod says.
+/// Creates a client from KUBECONFIG or the in-cluster configuration.
 pub(super) async fn connect(pulses: &Pulses) -> Result<Client, String> {
     let mut config = Config::infer().await.map_err(|error| error.to_string())?;
     config.connect_timeout = Some(CONNECT);
@@ -51,16 +51,16 @@ pub(super) async fn connect(pulses: &Pulses) -> Result<Client, String> {
     let builder = ClientBuilder::try_from(config).map_err(|error| error.to_string())?;
     let pulses = pulses.clone();
     let client = builder.with_layer(&tower_layer::layer_fn(|inner| Noted { inner, pulses: pulses.clone() }));
-    tracing::info!(server, "Kubernetes");
+    tracing::info!(server, "using the Kubernetes API server");
     Ok(client.build())
 }
 
-/// What an API server said when it said no.
+/// Formats an error response of the API server.
 pub(super) fn said(status: &Status) -> String {
     format!("{} {}: {}", status.code, status.reason, status.message)
 }
 
-/// Notes what comes.
+/// Middleware that records activity on GET responses.
 struct Noted<S> {
     inner: S,
     pulses: Pulses,

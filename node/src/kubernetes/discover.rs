@@ -1,4 +1,5 @@
-//! Which kinds an API server has, and in which version: asked again and again, since people install them later.
+//! API discovery: which kinds the API server serves, and in which version. Repeated because CRDs can be installed
+//! later.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -7,19 +8,19 @@ use kube::core::ApiResource;
 use kube::{Client, Error};
 use tollgate_crds::Kind;
 
-/// What the API server said of one group and version: the plural names of its kinds. None: it did not say.
+/// The plural name of each kind in one API group version. `None` if the request failed.
 pub(super) type Said = Option<BTreeMap<String, String>>;
 
-/// What follows for a kind.
+/// The discovery result for one kind.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Found {
     Installed(ApiResource),
     Missing,
-    /// Nobody knows.
+    /// Discovery failed, so the kind may or may not be installed.
     Unanswered,
 }
 
-/// Asks for every kind.
+/// Runs discovery for all `kinds`.
 pub(super) async fn discover(client: &Client, kinds: &[Kind]) -> Vec<(Kind, Found)> {
     let mut said: BTreeMap<String, Said> = BTreeMap::new();
     for kind in kinds {
@@ -47,13 +48,13 @@ async fn ask(client: &Client, api_version: &str) -> Said {
         }
         Err(Error::Api(status)) if status.code == 404 => Some(BTreeMap::new()),
         Err(error) => {
-            tracing::debug!(api_version, "the API server did not say what it has: {error}");
+            tracing::debug!(api_version, "Kubernetes API discovery failed: {error}");
             None
         }
     }
 }
 
-/// The best version that is there. As long as one that may be better is not known, nothing is.
+/// Finds the most preferred installed version. The result is unknown if discovery failed for a more preferred one.
 fn find(kind: &Kind, said: &BTreeMap<String, Said>) -> Found {
     for version in kind.versions {
         let api_version = api_version(kind, version);

@@ -1,5 +1,5 @@
-//! The status of a Gateway: of itself (Accepted, Programmed) with where it is served, and of each listener (Accepted, Conflicted,
-//! Programmed, ResolvedRefs) with how many routes hang there.
+//! Builds the status of a Gateway: its conditions (Accepted, Programmed) and addresses, and each listener's conditions
+//! (Accepted, Conflicted, Programmed, ResolvedRefs) and number of attached routes.
 
 use serde_json::{Value, json};
 use tollgate_crds::Problem;
@@ -11,7 +11,7 @@ use crate::config::entry::name_of;
 
 const GATEWAY_GROUP: &str = "gateway.networking.k8s.io";
 
-/// See the file's purpose.
+/// Returns the `status` object of a Gateway.
 pub(super) fn status(view: &View<'_>, (ours, object): (&Ours, &Object), verdict: &Verdict<'_>) -> Value {
     let listeners =
         object.spec().and_then(|spec| spec["listeners"].as_array()).map_or(&[][..], Vec::as_slice);
@@ -61,7 +61,7 @@ pub(super) fn status(view: &View<'_>, (ours, object): (&Ours, &Object), verdict:
     })
 }
 
-/// The kinds of routes that a listener takes.
+/// The route kinds that a listener supports.
 fn kinds(listener: &Value) -> Vec<Value> {
     let wanted = listener["allowedRoutes"]["kinds"].as_array();
     let is_wanted = |group: &str, kind: &str| {
@@ -74,7 +74,7 @@ fn kinds(listener: &Value) -> Vec<Value> {
     taken.map(|(group, kind)| json!({"group": group, "kind": kind})).collect()
 }
 
-/// Whether it is about what a listener refers to: the listener is there, and something that it names is not.
+/// Whether the problem is an unresolved reference of a listener, rather than an invalid listener.
 fn is_reference(problem: &Problem) -> bool {
     ["certificateRefs", ".allowedRoutes.kinds"].iter().any(|field| problem.field.contains(field))
 }
@@ -105,7 +105,7 @@ fn listener_conditions(problems: &[&Problem], opens: bool) -> [Condition; 4] {
     } else {
         "RefNotPermitted"
     };
-    // As `compile` words it.
+    // These prefixes must match the messages of `tollgate_crds::compile`.
     let says = |words: &str| others.iter().any(|problem| problem.expected.starts_with(words));
     let conflict = if says("the protocol ") {
         Some("ProtocolConflict")
@@ -117,25 +117,25 @@ fn listener_conditions(problems: &[&Problem], opens: bool) -> [Condition; 4] {
             says: "Conflicted",
             holds: conflict.is_some(),
             reason: conflict.unwrap_or("NoConflicts"),
-            message: words(if conflict.is_some() { &others } else { &[] }, "alone with its port and host"),
+            message: words(if conflict.is_some() { &others } else { &[] }, "no port or hostname conflicts"),
         },
-        condition("Accepted", others.is_empty(), ("Accepted", accepted), words(&others, "served")),
+        condition("Accepted", others.is_empty(), ("Accepted", accepted), words(&others, "the listener is valid")),
         condition(
             "Programmed",
             opens && problems.is_empty(),
             ("Programmed", "Invalid"),
-            words(problems, if opens { "served" } else { "the Gateway is not served" }),
+            words(problems, if opens { "the listener is ready" } else { "the Gateway is invalid" }),
         ),
         condition(
             "ResolvedRefs",
             references.is_empty(),
             ("ResolvedRefs", invalid),
-            words(&references, "found"),
+            words(&references, "all references are resolved"),
         ),
     ]
 }
 
-/// Whether a problem is about this listener alone. Conflicts of ports name it in their value.
+/// Whether a problem concerns only this listener. Port conflicts identify the listener by name, not by field path.
 fn is_about(problem: &Problem, (at, listener): (usize, &Value)) -> bool {
     let name = listener["name"].as_str().unwrap_or_default();
     let by_name = || {
@@ -146,13 +146,13 @@ fn is_about(problem: &Problem, (at, listener): (usize, &Value)) -> bool {
         || (problem.field == "spec.listeners" && by_name())
 }
 
-/// How many routes hang at a listener: those that name it, or all listeners, and were not told that they may not.
+/// Counts the routes attached to a listener: those whose `parentRefs` select it and were not rejected.
 fn attached(
     view: &View<'_>,
     (ours, gateway): (&Ours, &Object),
     (listener, problems): (&Value, &[&Problem]),
 ) -> usize {
-    // What it lacks may come: routes hang there already.
+    // A listener whose only problems are unresolved references still has attached routes.
     let only_lacks = !problems.is_empty() && problems.iter().all(|problem| is_reference(problem));
     let hangs = |route: &&std::sync::Arc<Object>| {
         let name = name_of(&route.key);

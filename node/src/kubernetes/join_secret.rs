@@ -1,5 +1,5 @@
-//! The join token in a Secret: who founds the cluster writes it there, and everybody else takes it from there. A Secret with
-//! a token in it says that the cluster exists, so that nobody founds another one, whatever became of a volume.
+//! Shares the join token through a Secret. The bootstrap node writes the token and all other nodes read it. A token in
+//! the Secret marks the cluster as existing, so no node bootstraps a second cluster after losing its persistent volume.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,37 +16,36 @@ use tollgate_cluster::identity::token::JoinToken;
 use super::client::{self, Pulses};
 use crate::settings::Run;
 
-/// Its key in the Secret.
+/// The key of the token in the Secret's data.
 const KEY: &str = "token";
-/// Nodes that are started together find each other by then; who starts them tries again.
+/// Long enough for nodes that start together. After a timeout, the node exits and is restarted.
 const WAIT: Duration = Duration::from_mins(2);
-/// Between two looks.
 const LOOK: Duration = Duration::from_millis(500);
-/// Who serves is reached by then.
+/// Timeout for checking whether another node is listening.
 const REACH: Duration = Duration::from_secs(2);
 
-/// See the file's purpose.
+/// The Secret that holds the join token.
 #[derive(Clone)]
 pub(crate) struct JoinSecret {
     api: Api<Secret>,
     name: String,
 }
 
-/// What a node with an empty folder is to do.
+/// What a node with an empty data directory should do.
 pub(crate) enum Entry {
     Found,
     Join(JoinToken),
 }
 
 impl JoinSecret {
-    /// The Secret of this name in the namespace of the pod, or of KUBECONFIG.
+    /// Refers to the named Secret in the default namespace of the pod or of KUBECONFIG.
     pub(crate) async fn of(name: &str) -> Result<Self, String> {
         let client = client::connect(&Pulses::default()).await?;
         Ok(Self { api: Api::default_namespaced(client), name: name.to_owned() })
     }
 
-    /// Waits until there is a token, or it is this node's part to found the cluster: it is its founder, there is no token, and
-    /// nobody answers where the others would be.
+    /// Waits until the Secret has a token or this node may bootstrap the cluster. It may bootstrap if it is the
+    /// designated node, there is no token, and no other node is listening at the join addresses.
     pub(crate) async fn entry(&self, run: &Run) -> Result<Entry, String> {
         let deadline = Instant::now() + WAIT;
         let founds = run.founder.as_ref().is_some_and(|founder| *founder == run.node());
@@ -56,9 +55,9 @@ impl JoinSecret {
                 Ok(Some(token)) => return Ok(Entry::Join(token)),
                 Ok(None) if founds => match answering(run).await {
                     None => return Ok(Entry::Found),
-                    Some(address) => format!("no token in it, but {address} answers: it may be of a cluster"),
+                    Some(address) => format!("no token, but {address} is up and may be in a cluster"),
                 },
-                Ok(None) => "no token in it: the cluster's founder writes it".to_owned(),
+                Ok(None) => "no token yet; the bootstrap node (--founder) writes it".to_owned(),
                 Err(why) => why,
             };
             if Instant::now() > deadline {
@@ -72,7 +71,7 @@ impl JoinSecret {
         }
     }
 
-    /// Writes the token into it, unless there is one. It takes as long as it takes to reach the API server.
+    /// Writes the token unless the Secret already has one. Retries until the API server is reachable.
     pub(crate) async fn publish(self, token: JoinToken) {
         loop {
             let failed = match self.token().await {
@@ -80,25 +79,25 @@ impl JoinSecret {
                 Ok(Some(_)) => {
                     return tracing::error!(
                         "{}",
-                        self.said("the token of another cluster than this node's: there are two")
+                        self.said("the token belongs to another cluster, so two clusters exist")
                     );
                 }
                 Ok(None) => self.write(&token).await.err(),
                 Err(why) => Some(why),
             };
             if let Some(why) = failed {
-                tracing::info!("the join token is not written yet: {}", self.said(&why));
+                tracing::info!("cannot write the join token, retrying: {}", self.said(&why));
             }
             sleep(LOOK).await;
         }
     }
 
-    /// Writes a token into it that replaces the cluster's one before. It takes as long as it takes to reach the API server.
+    /// Replaces this cluster's previous token. Retries until the API server is reachable.
     pub(crate) async fn replace(self, token: JoinToken) {
         loop {
             let why = match self.token().await {
                 Ok(Some(there)) if there.cluster != token.cluster => {
-                    return tracing::error!("{}", self.said("the token of another cluster: it stays"));
+                    return tracing::error!("{}", self.said("not replacing another cluster's token"));
                 }
                 Ok(_) => match self.put(&token, None).await {
                     Ok(()) => return,
@@ -106,7 +105,7 @@ impl JoinSecret {
                 },
                 Err(why) => why,
             };
-            tracing::info!("the new join token is not written yet: {}", self.said(&why));
+            tracing::info!("cannot write the new join token, retrying: {}", self.said(&why));
             sleep(LOOK).await;
         }
     }
@@ -121,7 +120,7 @@ impl JoinSecret {
         if read(secret.data.as_ref())?.is_some() {
             return Ok(());
         }
-        // Of this version: what somebody else wrote meanwhile stays.
+        // Conditional on the resource version, so that a concurrent write is not overwritten.
         self.put(token, secret.metadata.resource_version.as_deref()).await
     }
 
@@ -145,10 +144,10 @@ fn read(data: Option<&BTreeMap<String, ByteString>>) -> Result<Option<JoinToken>
     text.parse().map(Some).map_err(|why: String| format!("{KEY}: {why}"))
 }
 
-/// Who else answers at the names where nodes are.
+/// Returns the address of another node that accepts connections at a `--join` name.
 async fn answering(run: &Run) -> Option<String> {
     for name in &run.join {
-        // No such name: no pod has an address yet.
+        // The name does not resolve until a pod has an address.
         let Ok(addresses) = lookup_host(name).await else { continue };
         for address in addresses.filter(|address| Some(*address) != run.cluster) {
             if let Ok(Ok(_stream)) = timeout(REACH, TcpStream::connect(address)).await {

@@ -1,17 +1,17 @@
-//! The cluster's resources as an API server has them: events of its kinds in, what has to change in the store out. Pure.
+//! An in-memory mirror of the API server's resources. Turns watch events into changes to the store, without I/O.
 //!
 //! ```text
 //!  Init, Listed…, InitDone ─▶ ┐
-//!  Applied, Deleted ────────▶ ├ objects by kind ─ whose are they? ─ who refers to what? ─ against the store ─▶ Plan
+//!  Applied, Deleted ────────▶ ├ objects by kind ─ filter by owner ─ resolve references ─ diff with the store ─▶ Plan
 //!  Missing, Forbidden, Stalled┘
 //! ```
 //!
-//! 1. What a list does not have is gone; that nothing was said of it is no proof. Hence nothing goes before every kind was
-//!    listed once, so that no route loses for a moment what another list is about to bring.
-//! 2. Nothing comes before every kind was listed or is known not to answer: a change of leaders is one difference.
-//! 3. What came from elsewhere (files, the admin API) stays as it is; what has its name here is told so.
-//! 4. Secrets, ConfigMaps, Services, their EndpointSlices and Pods come into the store only while something there takes them.
-//! 5. A mirror lives as long as one term of its leader: it begins with nothing.
+//! 1. Only a complete list proves that an object is gone. Nothing is deleted until every kind has been listed once,
+//!    so that a route never briefly loses an object that another list is about to deliver.
+//! 2. Nothing is written until every kind is listed or known to be unavailable, so a leader change yields one diff.
+//! 3. Resources from other sources (files, the admin API) are never changed. An object of the same name gets a problem.
+//! 4. Secrets, ConfigMaps, Services, EndpointSlices and Pods are stored only while a stored resource refers to them.
+//! 5. A mirror starts empty and lives for one leader term.
 
 use std::cell::LazyCell;
 use std::collections::BTreeMap;
@@ -26,42 +26,42 @@ use crate::config::entry::{Entry, Held, Holdings, MOST_ENTRY_BYTES, Source, name
 use crate::config::plan::{Change, changes, expected, last_good, taken};
 use crate::config::revision::{Known, layer_of, revise};
 
-/// A kind that is not found so many times in a row is not there: a server that starts does not know all of its kinds yet.
+/// Consecutive discovery misses before a kind counts as absent. A starting API server does not serve all kinds yet.
 const LOOKS_UNTIL_MISSING: u32 = 2;
-/// Changes in one proposal.
+/// Max changes in one proposal.
 const MOST_CHANGES: usize = 256;
-/// Their bytes, but for a single one that is longer.
+/// Max size of a proposal. A single larger change is proposed alone.
 const MOST_BATCH_BYTES: usize = 4 << 20;
 
-/// What happened to one kind.
+/// A watch or discovery event for one kind.
 #[derive(Debug)]
 pub(crate) enum Event {
-    /// A whole list begins.
+    /// A full list begins.
     Init,
-    /// One object of it.
+    /// One object of the list.
     Listed(Box<Object>),
-    /// It is over.
+    /// The list is complete.
     InitDone,
-    /// An object is new or another one.
+    /// An object was created or updated.
     Applied(Box<Object>),
-    /// An object is gone.
+    /// An object was deleted.
     Deleted(Box<Object>),
-    /// The API server was asked, and does not have the kind.
+    /// Discovery did not find the kind.
     Missing,
-    /// It does not show the kind to us.
+    /// The API server denies access to the kind.
     Forbidden,
-    /// No list can be had.
+    /// The kind could not be listed in time.
     Stalled,
 }
 
-/// What is known of one kind.
+/// The sync state of one kind.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Phase {
     #[default]
     Unknown,
     Stalled,
     Forbidden,
-    /// Not found so many times.
+    /// Discovery missed the kind this many times in a row.
     Missing(u32),
     Known,
 }
@@ -70,38 +70,38 @@ enum Phase {
 struct Watched {
     phase: Phase,
     objects: BTreeMap<ResourceKey, Arc<Object>>,
-    /// Of the list that has begun.
+    /// The objects of the list in progress.
     staged: BTreeMap<ResourceKey, Arc<Object>>,
 }
 
-/// See the file's purpose.
+/// The watched objects, by kind.
 #[derive(Debug)]
 pub(crate) struct Mirror {
     controller: String,
     kinds: BTreeMap<&'static str, Watched>,
-    /// What of rule 4 something took or looked for when it was compared last.
+    /// The objects under rule 4 that the last plan referred to, whether or not they existed.
     referred: Option<Referred>,
 }
 
-/// What has to change.
+/// The changes that bring the store in line with the API server.
 #[derive(Debug, Default)]
 pub(crate) struct Plan {
-    /// In the order in which they do least harm while only some are done.
+    /// Ordered so that a partially applied plan does the least harm.
     pub(crate) changes: Vec<Change>,
-    /// About objects that can't be put there.
+    /// Problems of objects that cannot be stored.
     pub(crate) problems: Vec<Problem>,
-    /// Those whose number ran backwards: the API server's own store was set back.
+    /// Objects whose resource version decreased, which means that the API server was restored from a backup.
     pub(crate) set_back: Vec<ResourceKey>,
 }
 
 impl Mirror {
-    /// Nothing is known yet of these kinds. Classes of this controller are ours.
+    /// Creates an empty mirror of `kinds`. It owns the GatewayClasses that name `controller`.
     pub(crate) fn new(controller: &str, kinds: impl Iterator<Item = &'static str>) -> Self {
         let kinds = kinds.map(|kind| (kind, Watched::default())).collect();
         Self { controller: controller.to_owned(), kinds, referred: None }
     }
 
-    /// Takes what happened to a kind. False: it is of no concern to the store, as a status that was written.
+    /// Applies an event. Returns false if the event cannot affect the store, such as a status update.
     pub(crate) fn take(&mut self, kind: &str, event: Event) -> bool {
         let is_news = match &event {
             Event::Applied(object) | Event::Deleted(object) => self.is_taken(object),
@@ -122,7 +122,7 @@ impl Mirror {
             }
             Event::Applied(object) => return watched.apply(*object) && is_news,
             Event::Deleted(object) => {
-                // Another one may have its name already.
+                // The name may already belong to a newer object.
                 let known = watched.objects.get(&object.key);
                 if known.is_some_and(|known| known.origin.uid == object.origin.uid) {
                     watched.objects.remove(&object.key);
@@ -131,30 +131,30 @@ impl Mirror {
             Event::Missing => watched.miss(),
             Event::Forbidden if watched.phase != Phase::Known => watched.phase = Phase::Forbidden,
             Event::Stalled if watched.phase == Phase::Unknown => watched.phase = Phase::Stalled,
-            // What was known is all there is to go by.
+            // Keep the last known objects.
             Event::Forbidden | Event::Stalled => {}
         }
         is_news
     }
 
-    /// Whether it may matter: of Secrets and ConfigMaps most are others'.
+    /// Whether the object may affect the store. Most Secrets and ConfigMaps belong to other applications.
     fn is_taken(&self, object: &Object) -> bool {
         let takes = |all: &Referred| object.held.as_ref().is_none_or(|held| is_referred(all, held));
         !is_content(&object.key.kind) || self.referred.as_ref().is_none_or(takes)
     }
 
-    /// The kinds of which nothing is known.
+    /// The kinds that are neither listed nor known to be unavailable.
     pub(crate) fn unknown(&self) -> Vec<&'static str> {
         let unknown = self.kinds.iter().filter(|(_, watched)| watched.phase == Phase::Unknown);
         unknown.map(|(kind, _)| *kind).collect()
     }
 
-    /// The objects of a kind as they are there now.
+    /// The current objects of a kind.
     pub(crate) fn objects(&self, kind: &str) -> impl Iterator<Item = &Arc<Object>> {
         self.kinds.get(kind).into_iter().flat_map(|watched| watched.objects.values())
     }
 
-    /// Whether what is not among a kind's objects is not there.
+    /// Whether the mirror is authoritative for a kind, so that an object absent from it does not exist.
     pub(super) fn is_certain(&self, kind: &str, holdings: &Holdings) -> bool {
         match self.kinds.get(kind).map(|watched| watched.phase) {
             Some(Phase::Known) => true,
@@ -166,17 +166,18 @@ impl Mirror {
         }
     }
 
-    /// The name of the controller whose classes are ours.
+    /// The controller name that owned GatewayClasses specify.
     pub(super) fn controller(&self) -> &str {
         &self.controller
     }
 
-    /// What has to change in the store. None: not enough is known yet.
+    /// Plans the changes to the store. Returns `None` while the state of any kind is unknown.
     pub(crate) fn plan(&mut self, holdings: &Holdings, known: Known<'_>) -> Option<Plan> {
         if self.kinds.values().any(|watched| watched.phase == Phase::Unknown) {
             return None;
         }
-        // Of rule 4 most is others'. What is taken seldom changes, so that all of it is looked at only where it does.
+        // References rarely change, so first plan with only the objects referred to last time. If those are not enough,
+        // plan with all.
         let taken = self.referred.take();
         let narrow = taken.map(|taken| (self.plan_with(holdings, known, Some(&taken)), taken));
         let (plan, referred) = match narrow {
@@ -187,10 +188,10 @@ impl Mirror {
         Some(plan)
     }
 
-    /// With all that there is of rule 4, or with what was taken before.
+    /// Plans with the objects under rule 4 that `filter` includes, or with all of them if it is `None`.
     fn plan_with(&self, holdings: &Holdings, known: Known<'_>, taken: Option<&Referred>) -> (Plan, Referred) {
         let wanted = self.wanted(holdings, taken);
-        // Only where something that is there has become something else.
+        // Lazy, because it is needed only if a stored object has changed.
         let bad = LazyCell::new(|| revise(holdings, known).bad);
         let mut plan = Plan::default();
         let mut after = holdings.clone();
@@ -223,7 +224,7 @@ impl Mirror {
         (plan, then.referred)
     }
 
-    /// Whether all is known that may keep something from going.
+    /// Whether every kind is synced or forbidden, so that deleting is safe (rule 1).
     fn may_delete(&self, holdings: &Holdings) -> bool {
         let is_settled = |(kind, watched): (&&'static str, &Watched)| {
             watched.phase == Phase::Forbidden || self.is_certain(kind, holdings)
@@ -231,7 +232,7 @@ impl Mirror {
         self.kinds.iter().all(is_settled)
     }
 
-    /// The objects that are ours to serve; of rule 4 all, where it is not known yet which are taken.
+    /// The objects that this controller owns. Objects under rule 4 are restricted to `filter`, if given.
     fn wanted(&self, holdings: &Holdings, taken: Option<&Referred>) -> BTreeMap<ResourceKey, Arc<Object>> {
         let ours = Ours::find(self, holdings);
         let is_taken = |object: &Object| {
@@ -245,11 +246,11 @@ impl Mirror {
 }
 
 impl Watched {
-    /// Whether it is another one than before, as far as the store is concerned.
+    /// Stores the object. Returns whether its content changed in a way that affects the store.
     fn apply(&mut self, object: Object) -> bool {
         let known = self.objects.get(&object.key).filter(|known| known.origin.uid == object.origin.uid);
         let versions = known.map(|known| (known.origin.resource_version, object.origin.resource_version));
-        // The same one twice, or an old one: it was known better.
+        // Ignore duplicate and out-of-date events.
         if versions.is_some_and(|(known, new)| new != 0 && new <= known) {
             return false;
         }
@@ -270,7 +271,7 @@ impl Watched {
 }
 
 impl Plan {
-    /// What becomes of an object that is wanted. None: nothing.
+    /// Returns the new store entry for an object, or `None` to leave the store unchanged.
     fn next(
         &mut self,
         object: &Object,
@@ -300,13 +301,13 @@ impl Plan {
         if next.entry.encode().len() <= MOST_ENTRY_BYTES {
             return Some(Arc::clone(next));
         }
-        let what = format!("at most {MOST_ENTRY_BYTES} bytes with the version before it");
+        let what = format!("at most {MOST_ENTRY_BYTES} bytes including the previous version");
         self.problems.extend(next.written.as_ref().map(|written| written.problem("", "", what)));
         None
     }
 }
 
-/// Cuts changes into proposals.
+/// Splits changes into batches that each fit in one proposal.
 pub(crate) fn batches(changes: &[Change]) -> Vec<&[Change]> {
     let mut batches = Vec::new();
     let (mut begin, mut bytes) = (0, 0);
@@ -324,7 +325,7 @@ pub(crate) fn batches(changes: &[Change]) -> Vec<&[Change]> {
     batches
 }
 
-/// Whether it came from here.
+/// Whether a stored resource came from Kubernetes.
 pub(super) fn is_mirrored(held: &Held) -> bool {
     of_kubernetes(&held.entry.source)
 }
@@ -333,7 +334,7 @@ fn of_kubernetes(source: &Source) -> bool {
     matches!(source, Source::Kubernetes(_))
 }
 
-/// Of no use by themselves, and often somebody else's.
+/// Whether objects of this kind matter only when another resource refers to them (rule 4).
 pub(super) fn is_content(kind: &str) -> bool {
     matches!(kind, "Secret" | "ConfigMap" | "Service" | "EndpointSlice" | "Pod" | "Namespace")
 }

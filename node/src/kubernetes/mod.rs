@@ -1,13 +1,13 @@
-//! Resources of Kubernetes: mirrored into the store by the node that leads, and told there what became of them.
+//! Kubernetes integration. The leader mirrors resources into the store and writes their status back to the API server.
 //!
 //! ```text
-//!  API server ─ watch (one a kind) ─▶ Mirror ─ plan ─▶ Store, as the leader of this term ─▶ … every node …
+//!  API server ─ watch (per kind) ──▶ Mirror ─ plan ─▶ Store, as the leader of this term ─▶ … every node …
 //!      ▲                                │                                                  │
-//!      └── report ◀────────────────── status ◀─────────── what compiling found ◀───────────┘
+//!      └── report ◀────────────────── status ◀─────────── compilation problems ◀───────────┘
 //! ```
 //!
-//! The node that leads does this on a thread of its own: lists may be long, and consensus must not wait for them. While the
-//! API server is away everything serves on as it is.
+//! This runs on a dedicated thread, because large lists must not delay consensus. While the API server is unreachable,
+//! the current configuration keeps serving.
 
 mod client;
 mod discover;
@@ -41,19 +41,19 @@ use client::Pulses;
 
 pub(crate) use join_secret::{Entry, JoinSecret};
 
-/// Between two looks whether this node leads.
+/// How often to check whether this node is the leader.
 const LOOK: Duration = Duration::from_millis(100);
 /// Kubernetes sets it in every pod.
 const IN_A_POD: &str = "KUBERNETES_SERVICE_HOST";
 
-/// What following takes.
+/// The node components that the controller needs.
 pub(crate) struct Setup {
     pub(crate) store: Arc<Store>,
     pub(crate) config: Config,
     pub(crate) member: Arc<Member>,
 }
 
-/// The same once there is a client.
+/// State shared by the controller's tasks.
 struct Shared {
     store: Arc<Store>,
     config: Config,
@@ -63,18 +63,18 @@ struct Shared {
     client: Client,
     pulses: Pulses,
     metrics: Arc<OfKubernetes>,
-    /// The kinds as the API server names them.
+    /// The discovered API resource of each kind.
     resources: Arc<Mutex<BTreeMap<&'static str, ApiResource>>>,
 }
 
-/// Whether this node is to follow an API server: it was told so, or is a pod and was not told otherwise.
+/// Whether to watch Kubernetes: as `--kubernetes` specifies, and by default only inside a pod.
 fn is_wanted(settings: &Run) -> bool {
     let is_pod = || std::env::var_os(IN_A_POD).is_some_and(|host| !host.is_empty());
     settings.kubernetes().map_or_else(is_pod, |switch| switch == Switch::On)
 }
 
-/// Begins to follow whenever this node leads. False: it never will. An error where it was asked for and there is no way to
-/// the API server.
+/// Starts the controller thread, which watches Kubernetes whenever this node is the leader. Returns false if the
+/// controller is disabled. Fails if it was explicitly enabled and no API client can be created.
 pub(crate) fn start(settings: &Run, setup: Setup, metrics: &Metrics) -> Result<bool, String> {
     if !is_wanted(settings) {
         return Ok(false);
@@ -86,18 +86,18 @@ pub(crate) fn start(settings: &Run, setup: Setup, metrics: &Metrics) -> Result<b
     std::thread::Builder::new()
         .name("kubernetes".to_owned())
         .spawn(move || asked.run(&tell))
-        .map_err(|error| format!("no thread for Kubernetes: {error}"))?;
-    match told.recv().map_err(|_| "the thread for Kubernetes ended".to_owned())? {
-        // A pod may be meant to have no access.
+        .map_err(|error| format!("cannot start the Kubernetes thread: {error}"))?;
+    match told.recv().map_err(|_| "the Kubernetes thread exited".to_owned())? {
+        // A pod may intentionally have no API access.
         Err(why) if settings.kubernetes().is_none() => {
-            tracing::warn!("Kubernetes is not followed: {why}");
+            tracing::warn!("not watching Kubernetes: {why}");
             Ok(false)
         }
         connected => connected.map(|()| true).map_err(|why| format!("--kubernetes: {why}")),
     }
 }
 
-/// What the thread takes with it.
+/// The inputs of the controller thread.
 struct Asked {
     setup: Setup,
     controller: String,
@@ -106,12 +106,12 @@ struct Asked {
 }
 
 impl Asked {
-    /// Says first whether there is a way to the API server. That it answers is not needed.
+    /// Reports whether an API client could be created, then runs the controller. The API server need not be reachable.
     fn run(self, tell: &SyncSender<Result<(), String>>) {
         let Self { setup: Setup { store, config, member }, controller, kinds, metrics } = self;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let pulses = Pulses::default();
-        let connected = runtime.map_err(|error| format!("no runtime: {error}")).and_then(|runtime| {
+        let connected = runtime.map_err(|error| format!("cannot start a runtime: {error}")).and_then(|runtime| {
             let client = runtime.block_on(client::connect(&pulses))?;
             Ok((runtime, client))
         });
@@ -132,10 +132,10 @@ async fn follow(shared: &Arc<Shared>) {
         if let Some(term) = shared.member.node.leads_in() {
             shared.metrics.watching.set(1.0);
             let session = Arc::clone(shared);
-            // An object that breaks it must not end all following.
+            // A separate task, so that a panic caused by one object does not stop the controller.
             let session = tokio::spawn(async move { session::run(&session, term).await });
             if let Err(error) = session.await {
-                tracing::error!(term, "following Kubernetes broke, and begins anew: {error}");
+                tracing::error!(term, "the Kubernetes controller failed and will restart: {error}");
             }
             shared.metrics.watching.set(0.0);
             shared.metrics.kinds.values().for_each(|of_kind| of_kind.event_age_s.set(0.0));
@@ -145,7 +145,7 @@ async fn follow(shared: &Arc<Shared>) {
 }
 
 impl Shared {
-    /// Runs where the cluster's connections are. None: this node stops.
+    /// Runs `task` on the runtime that owns the cluster connections. Returns `None` if the node is shutting down.
     async fn on_member<T: Send + 'static>(
         &self,
         task: impl Future<Output = T> + Send + 'static,

@@ -1,5 +1,5 @@
-//! An object of the API server as the store keeps it: what is read here, and nothing that changes by itself, so that a write
-//! to its status is no news.
+//! Reduces a Kubernetes object to the fields that the store needs. Volatile fields are dropped, so that a status update
+//! does not count as a change.
 
 use std::sync::Arc;
 
@@ -9,39 +9,39 @@ use tollgate_crds::Problem;
 
 use crate::config::entry::{Held, Origin, Source};
 
-/// What is kept of metadata, besides annotations.
+/// The metadata fields that are kept, besides annotations.
 const KEPT: [&str; 5] = ["name", "namespace", "labels", "creationTimestamp", "generation"];
-/// Annotations of others change without meaning for us, or hold all of the manifest.
+/// Prefixes of the annotations that are kept. Others change for unrelated reasons or contain the whole manifest.
 const KEPT_ANNOTATIONS: [&str; 3] =
     ["aigateway.envoyproxy.io/", "gateway.networking.k8s.io/", "tollgate.dev/"];
 
-/// See the file's purpose.
+/// A Kubernetes object, reduced and parsed.
 #[derive(Debug)]
 pub(crate) struct Object {
     pub(crate) key: ResourceKey,
     pub(crate) origin: Origin,
-    /// As it would lie in the store. None: it can't be read at all.
+    /// The object as the store would hold it. `None` if it cannot be parsed.
     pub(crate) held: Option<Arc<Held>>,
-    /// Why not.
+    /// The problems found while parsing.
     pub(crate) problems: Vec<Problem>,
-    /// Counts changes of the spec.
+    /// `metadata.generation`, which counts changes to the spec.
     pub(crate) generation: i64,
-    /// With group, as it was asked for.
+    /// The group and version under which the object was requested.
     pub(crate) api_version: String,
-    /// As it is there now.
+    /// The current status on the API server.
     pub(crate) status: Value,
 }
 
-/// An object of a kind, named as it was asked for: items of a list do not say what they are.
+/// Parses objects of one kind. It supplies `apiVersion` and `kind`, which list items omit.
 pub(crate) struct Read<'a> {
     pub(crate) api_version: &'a str,
     pub(crate) kind: &'a str,
-    /// Seconds since 1970.
+    /// The time of receipt, in Unix seconds.
     pub(crate) at_s: u64,
 }
 
 impl Read<'_> {
-    /// Reads it. None: it has no name, which no object of an API server lacks. `known`: what was read of that key before.
+    /// Parses an object. Returns `None` if it has no name. `cached` looks up the previous result for a key.
     pub(crate) fn object(
         &self,
         mut value: Value,
@@ -75,7 +75,8 @@ impl Read<'_> {
     }
 }
 
-/// What a text says. Most that comes anew is a status that was written: then it says what it did.
+/// Parses a manifest. Reuses `cached` if the text is unchanged, which is common because most updates only change the
+/// status.
 fn read(text: &str, known: Option<Arc<Held>>, written: (Source, u64)) -> (Option<Arc<Held>>, Vec<Problem>) {
     if let Some(known) = known.filter(|known| known.entry.written.is_text(text)) {
         return (Some(Arc::new(known.again(written))), known.problems.clone());
@@ -86,18 +87,18 @@ fn read(text: &str, known: Option<Arc<Held>>, written: (Source, u64)) -> (Option
 }
 
 impl Object {
-    /// A text of its spec.
+    /// Returns a string field of the spec.
     pub(crate) fn spec_text(&self, field: &str) -> Option<&str> {
         self.spec()?.get(field)?.as_str()
     }
 
-    /// Its spec.
+    /// Returns the spec, if the object could be parsed.
     pub(crate) fn spec(&self) -> Option<&Value> {
         self.held.as_ref()?.written.as_ref()?.json.get("spec")
     }
 }
 
-/// Leaves of a Service and its endpoints what says where they are: the rest is much, and changes more often.
+/// Drops the unused fields of Services, Namespaces and EndpointSlices, which are large and change often.
 fn reduce(kind: &str, fields: &mut Map<String, Value>) {
     let keep = |value: Option<&mut Value>, names: &[&str]| {
         if let Some(Value::Object(fields)) = value {
@@ -108,7 +109,7 @@ fn reduce(kind: &str, fields: &mut Map<String, Value>) {
         "Service" => keep(fields.get_mut("spec"), &["type", "externalName", "ports"]),
         "Namespace" => fields.retain(|_, _| false),
         "EndpointSlice" => {
-            // What is empty is written as null there.
+            // The API server writes empty lists as null.
             fields.retain(|name, value| {
                 ["apiVersion", "kind", "endpoints", "ports"].contains(&name.as_str()) && !value.is_null()
             });
@@ -122,7 +123,7 @@ fn reduce(kind: &str, fields: &mut Map<String, Value>) {
     }
 }
 
-/// Where a pod is and whether it takes requests; one that is to go does not, whatever it says.
+/// Reduces a pod's status to its IP address and readiness. A terminating pod is never ready.
 fn of_pod(metadata: &Map<String, Value>, status: &Value) -> Value {
     let says = |one: &&Value| one["type"] == "Ready" && one["status"] == "True";
     let conditions = status["conditions"].as_array().into_iter().flatten();

@@ -1,5 +1,6 @@
-//! Whose objects are: a class names its controller, a Gateway its class, a route its Gateways. What belongs to others is left
-//! alone. What belongs to nobody, as backends and policies, is everybody's.
+//! Decides which objects this controller owns. A GatewayClass names its controller, a Gateway its class, and a route
+//! its Gateways. Other controllers' objects are ignored. Kinds without an owner, such as backends and policies, are
+//! always included.
 
 use std::collections::BTreeSet;
 
@@ -9,23 +10,23 @@ use super::mirror::{Mirror, is_mirrored};
 use super::object::Object;
 use crate::config::entry::Holdings;
 
-/// Envoy Gateway's controller: Envoy AI Gateway works beside it on the same kinds.
+/// Envoy Gateway's controller name. Envoy AI Gateway runs alongside it and handles the same kinds as Tollgate.
 const ENVOY_CONTROLLER: &str = "gateway.envoyproxy.io/gatewayclass-controller";
 
-/// See the file's purpose.
+/// The GatewayClasses and Gateways that this controller owns.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Ours {
     classes: BTreeSet<String>,
     /// Namespace and name.
     gateways: BTreeSet<(String, String)>,
-    /// Somebody else looks after routes of the same kind.
+    /// Envoy Gateway is also installed in the cluster.
     pub(super) is_shared: bool,
 }
 
 impl Ours {
-    /// From what the API server has, and from what else is in the store.
+    /// Computes ownership from the mirror and the other resources in the store.
     pub(super) fn find(mirror: &Mirror, holdings: &Holdings) -> Self {
-        // Of a kind that the server does not show, what it had before counts on.
+        // While the mirror is not authoritative for a kind, the previously mirrored objects still count.
         let stored = |kind: &'static str| {
             let is_certain = mirror.is_certain(kind, holdings);
             let of_kind = holdings.iter().filter(move |(key, _)| key.kind == kind);
@@ -48,7 +49,7 @@ impl Ours {
         ours
     }
 
-    /// Whether it is ours, or everybody's.
+    /// Whether this controller owns the object, or its kind has no owner.
     pub(super) fn contains(&self, object: &Object) -> bool {
         match object.key.kind.as_str() {
             "GatewayClass" => self.classes.contains(&object.key.name),
@@ -60,7 +61,7 @@ impl Ours {
         }
     }
 
-    /// Which of an object's parents are ours, with their places among all of them.
+    /// The `parentRefs` entries that refer to owned Gateways, with their indexes.
     pub(super) fn parents<'a>(&self, object: &'a Object) -> impl Iterator<Item = (usize, &'a Value)> {
         let parents = object.spec().and_then(|spec| spec.get("parentRefs")).and_then(Value::as_array);
         let namespace = object.key.namespace.as_str();
@@ -76,7 +77,7 @@ impl Ours {
         self.gateways.contains(&(namespace.to_owned(), name.to_owned()))
     }
 
-    /// All of them, by namespace and name.
+    /// The namespace and name of each owned Gateway.
     pub(super) fn gateways(&self) -> impl Iterator<Item = &(String, String)> {
         self.gateways.iter()
     }

@@ -1,5 +1,5 @@
-//! Statuses that are a list of parents, which others write to as well: of HTTPRoutes an entry for each parent that they name, of
-//! InferencePools one for each Gateway whose routes lead there.
+//! Builds `status.parents`, a list shared with other controllers. An HTTPRoute has one entry per parent reference. An
+//! InferencePool has one per Gateway whose routes refer to it.
 
 use std::collections::BTreeSet;
 
@@ -10,11 +10,11 @@ use super::object::Object;
 use super::ours::Ours;
 use super::status::{Condition, Verdict, View, cut, told};
 
-/// There is room for no more.
+/// Gateway API's limit for `status.parents`.
 const MOST: usize = 32;
 const GATEWAY_GROUP: &str = "gateway.networking.k8s.io";
 
-/// What is said of an HTTPRoute, beside what others say.
+/// Returns the status of an HTTPRoute, preserving the entries of other controllers.
 pub(super) fn of_route(view: &View<'_>, (ours, route): (&Ours, &Object), verdict: &Verdict<'_>) -> Value {
     let there = known(route);
     let controller = view.mirror.controller();
@@ -45,7 +45,7 @@ pub(super) fn of_route(view: &View<'_>, (ours, route): (&Ours, &Object), verdict
     json!({"parents": all})
 }
 
-/// Why a parent does not take a route, in Gateway API's words.
+/// The Gateway API reason for which a parent rejects a route.
 fn refusal(problem: &Problem) -> &'static str {
     if problem.expected.contains("allowedRoutes") {
         "NotAllowedByListeners"
@@ -68,11 +68,11 @@ fn resolved(references: &[&Problem]) -> Condition {
 }
 
 fn condition(says: &'static str, why: Option<&Problem>, reason: &'static str) -> Condition {
-    let message = why.map_or_else(|| "served".to_owned(), |problem| cut(&told(problem)));
+    let message = why.map_or_else(|| "no problems found".to_owned(), |problem| cut(&told(problem)));
     Condition { says, holds: why.is_none(), reason, message }
 }
 
-/// What is said of an InferencePool. None: no route of ours leads there, and nothing was ever said.
+/// Returns the status of an InferencePool, or `None` if it has no entries and needs none.
 pub(super) fn of_pool(
     view: &View<'_>,
     (ours, pool): (&Ours, &Object),
@@ -106,7 +106,7 @@ pub(super) fn of_pool(
     (!all.is_empty() || !there.is_empty()).then(|| json!({"parents": all}))
 }
 
-/// Our Gateways whose routes refer to a pool, by namespace and name.
+/// The namespace and name of each owned Gateway whose routes refer to the pool.
 fn leading_to(view: &View<'_>, ours: &Ours, pool: &Object) -> BTreeSet<(String, String)> {
     let mut gateways = BTreeSet::new();
     for route in ["AIGatewayRoute", "HTTPRoute"].iter().flat_map(|kind| view.mirror.objects(kind)) {

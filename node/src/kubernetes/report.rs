@@ -1,4 +1,4 @@
-//! Tells the API server what became of its objects: what differs, and only while this node leads.
+//! Writes changed statuses to the API server, only while this node is the leader.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,19 +16,18 @@ use super::Shared;
 use super::client::said;
 use super::status::Report;
 
-/// Whose fields these are.
+/// The field manager name for status writes.
 const MANAGER: &str = "tollgate";
-/// Writes that run at once.
 const AT_ONCE: usize = 8;
-/// What was told and is gone is told again no sooner: somebody else writes there, too.
+/// Minimum time before the same status is written again, in case another controller keeps overwriting it.
 const TOLD_AGAIN: Duration = Duration::from_secs(30);
-/// What was not taken is told again no sooner.
+/// Minimum time before a failed write is retried.
 const TRIED_AGAIN: Duration = Duration::from_secs(2);
 
-/// The reports that are due: the newest replace all before them.
+/// The pending status updates. Each new list replaces the previous one.
 pub(super) type Due = Arc<Vec<Report>>;
 
-/// See the file's purpose. One a term.
+/// Writes status updates during one leader term.
 pub(super) struct Reporter {
     shared: Arc<Shared>,
     term: u64,
@@ -41,7 +40,7 @@ impl Reporter {
         Self { shared, term, told: BTreeMap::new(), tried: BTreeMap::new() }
     }
 
-    /// Until nobody reports any more.
+    /// Runs until the sender is dropped.
     pub(super) async fn run(mut self, mut due: watch::Receiver<Due>) {
         let mut more = true;
         while more {
@@ -49,7 +48,7 @@ impl Reporter {
             let left = self.tell(&reports, &due).await;
             let news = due.changed();
             more = if left {
-                // Told again by and by, if nothing newer comes.
+                // Retry after a delay, unless newer updates arrive first.
                 tokio::time::timeout(TRIED_AGAIN, news).await.is_ok_and(|news| news.is_ok()) || is_open(&due)
             } else {
                 news.await.is_ok()
@@ -57,7 +56,7 @@ impl Reporter {
         }
     }
 
-    /// True: some are left.
+    /// Writes the updates. Returns true if some were skipped or failed.
     async fn tell(&mut self, reports: &[Report], due: &watch::Receiver<Due>) -> bool {
         self.told.retain(|_, (_, at)| at.elapsed() < TOLD_AGAIN);
         self.tried.retain(|_, at| at.elapsed() < TRIED_AGAIN);
@@ -77,7 +76,7 @@ impl Reporter {
         while let Some(outcome) = writes.next().await {
             outcomes.push(outcome);
             if due.has_changed().unwrap_or(true) {
-                break; // The newer ones have what is left of these.
+                break; // The newer list includes the remaining updates.
             }
         }
         drop(writes);
@@ -91,7 +90,7 @@ impl Reporter {
                 Err(why) => {
                     left = true;
                     self.shared.metrics.status_not_written.increment(1);
-                    tracing::info!(key = %report.key, "its status was not written: {why}");
+                    tracing::info!(key = %report.key, "cannot write the resource's status: {why}");
                     self.tried.insert(report.key, Instant::now());
                 }
             }
@@ -112,16 +111,16 @@ fn is_open(due: &watch::Receiver<Due>) -> bool {
 
 async fn write(shared: &Shared, term: u64, report: &Report) -> Result<(), String> {
     if shared.member.node.leads_in() != Some(term) {
-        return Err("this node does not lead any more".to_owned());
+        return Err("this node is no longer the leader".to_owned());
     }
     let Report { key, api_version, uid, status, read_at } = report;
-    let Some(resource) = shared.resource(&key.kind) else { return Err("its kind is gone".to_owned()) };
+    let Some(resource) = shared.resource(&key.kind) else { return Err("its kind is not installed".to_owned()) };
     let api: Api<DynamicObject> = if key.namespace.is_empty() {
         Api::all_with(shared.client.clone(), &resource)
     } else {
         Api::namespaced_with(shared.client.clone(), &key.namespace, &resource)
     };
-    // Another object of that name is not meant.
+    // The UID prevents updating a different object with the same name.
     let mut body = json!({
         "apiVersion": api_version, "kind": key.kind, "metadata": {"name": key.name, "uid": uid}, "status": status,
     });
@@ -135,7 +134,7 @@ async fn write(shared: &Shared, term: u64, report: &Report) -> Result<(), String
     };
     match written {
         Ok(_) => Ok(()),
-        // Gone, or another one: the watcher tells.
+        // The object was deleted or replaced. The watcher will report that.
         Err(Error::Api(status)) if status.code == 404 => Ok(()),
         Err(Error::Api(status)) => Err(said(&status)),
         Err(error) => Err(error.to_string()),

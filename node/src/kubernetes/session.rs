@@ -1,4 +1,4 @@
-//! One term of a leader that follows an API server: it begins with nothing, and ends with the term.
+//! Runs the Kubernetes controller for one leader term. No state carries over between terms.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -19,59 +19,58 @@ use crate::config::plan::Change;
 use crate::config::revision::Known;
 use crate::config::store::Unwritten;
 
-/// Events that wait: the API server is not read any faster than they are taken.
+/// Capacity of the event queue. A full queue applies backpressure to the watchers.
 const MOST_EVENTS: usize = 1_024;
-/// Gateway API has room for no more addresses.
+/// Gateway API's limit for `status.addresses`.
 const MOST_ADDRESSES: usize = 16;
-/// Between two looks.
 const BEAT: Duration = Duration::from_millis(20);
-/// What is applied together arrives together: so long nothing has to come before it is taken…
+/// Events are batched until none has arrived for this long, so that objects applied together are stored together.
 const QUIET: Duration = Duration::from_millis(40);
-/// …or so long at the most. Where that is less than the last time took, all of it is compared over and over while much comes:
-/// then it is [`SHARE`] times as long.
+/// Max time to batch events. Raised to `BACKOFF_FACTOR` times the duration of the last diff, so that a steady stream of
+/// events does not cause constant diffing.
 const MOST_WAIT: Duration = Duration::from_millis(400);
-/// Between two looks at what is to be told; the same holds.
+/// Minimum time between status computations. Raised in the same way as `MAX_BATCH_DELAY`.
 const REPORTS: Duration = Duration::from_millis(100);
-/// See above.
+/// Ratio of the wait to the duration of the last diff or status computation.
 const SHARE: u32 = 3;
-/// A kind of which nothing was heard by then does not hold up the others.
+/// After this time, a kind that has not been listed no longer blocks the others.
 const GRACE: Duration = Duration::from_secs(10);
-/// One try to change the store.
+/// Timeout of one store operation.
 const TRY: Duration = Duration::from_secs(10);
-/// What the store did not take is tried again.
+/// Delay before a failed store write is retried.
 const AGAIN: Duration = Duration::from_secs(2);
 
-/// See the file's purpose.
+/// The controller's state during one leader term.
 struct Session<'s> {
     shared: &'s Arc<Shared>,
     term: u64,
     mirror: Mirror,
     began: Instant,
-    /// The first and the last of the events that nothing has followed from yet.
+    /// Arrival times of the first and last event since the last diff.
     unsettled: Option<(Instant, Instant)>,
-    /// Not before then.
+    /// The earliest time to retry a failed write.
     again: Option<Instant>,
-    /// Of the store: what was compared last.
+    /// The store revision of the last diff.
     compared: Option<u64>,
     plan: Plan,
-    /// Objects have changed since they were reported on.
+    /// Objects have changed since statuses were last computed.
     is_stale: bool,
-    /// Of the configuration: what was reported last.
+    /// The configuration revision for which statuses were last computed.
     reported: u64,
     reported_at: Instant,
-    /// Where nodes were when that was told.
+    /// The node addresses in the last computed statuses.
     addresses: Vec<IpAddr>,
-    /// How long it took to compare all that there is, and to say what became of it.
+    /// Durations of the last diff and the last status computation.
     compared_in: Duration,
     reported_in: Duration,
 }
 
-/// Follows until `term` is over.
+/// Runs the controller until `term` ends.
 pub(super) async fn run(shared: &Arc<Shared>, term: u64) {
-    // A leader that has just begun may not have what the one before it wrote.
+    // A new leader may not have applied all writes of the previous leader yet.
     let store = Arc::clone(&shared.store);
     if let Some(Err(error)) = shared.on_member(async move { store.catch_up(TRY).await }).await {
-        return tracing::info!("Kubernetes is followed a little later: {error}");
+        return tracing::info!("delaying the Kubernetes watch until the store catches up: {error}");
     }
     let (tell, mut told) = mpsc::channel(MOST_EVENTS);
     let following = Following {
@@ -83,7 +82,7 @@ pub(super) async fn run(shared: &Arc<Shared>, term: u64) {
         tell,
     };
     let (reports, due) = watch::channel(Arc::default());
-    // Both end with the session.
+    // Both tasks are aborted when the session ends.
     let mut tasks = JoinSet::new();
     tasks.spawn(following.run());
     tasks.spawn(Reporter::new(Arc::clone(shared), term).run(due));
@@ -103,13 +102,13 @@ pub(super) async fn run(shared: &Arc<Shared>, term: u64) {
         compared_in: Duration::ZERO,
         reported_in: Duration::ZERO,
     };
-    tracing::info!(term, "this node follows Kubernetes");
+    tracing::info!(term, "started watching Kubernetes");
     let mut beat = interval(BEAT);
     beat.set_missed_tick_behavior(MissedTickBehavior::Delay);
     while shared.member.node.leads_in() == Some(term) {
         tokio::select! {
             Some(event) = told.recv() => session.take(event),
-            // Neither ends by itself: what was wrong is logged, and the session begins anew.
+            // A task ends only on failure, which is already logged. The caller restarts the session.
             _ = tasks.join_next() => return,
             _ = beat.tick() => {
                 session.settle().await;
@@ -119,7 +118,7 @@ pub(super) async fn run(shared: &Arc<Shared>, term: u64) {
             }
         }
     }
-    tracing::info!(term, "this node does not lead any more: another one follows Kubernetes");
+    tracing::info!(term, "stopped watching Kubernetes: this node is no longer the leader");
 }
 
 impl Session<'_> {
@@ -132,11 +131,11 @@ impl Session<'_> {
         }
     }
 
-    /// Brings into the store what the API server has, once it is quiet.
+    /// Writes the mirror's changes to the store once the current batch of events is complete.
     async fn settle(&mut self) {
         if self.began.elapsed() > GRACE {
             for kind in self.mirror.unknown() {
-                tracing::warn!(kind, "Kubernetes does not show the kind: what was known of it stays");
+                tracing::warn!(kind, "cannot list the kind in Kubernetes; keeping its stored objects");
                 self.take((kind, Event::Stalled));
             }
         }
@@ -160,7 +159,7 @@ impl Session<'_> {
         self.compared_in = begun.elapsed();
         (self.unsettled, self.again, self.compared) = (None, None, Some(standing.revision));
         for key in &plan.set_back {
-            tracing::warn!(%key, "Kubernetes went back to an older version: its store was restored; it is followed");
+            tracing::warn!(%key, "the resource version decreased, as after an etcd restore; using the older version");
         }
         for problem in plan.problems.iter().filter(|problem| !self.plan.problems.contains(problem)) {
             tracing::error!("{problem}");
@@ -169,17 +168,17 @@ impl Session<'_> {
             self.again = Some(Instant::now() + AGAIN);
             self.compared = None;
             if let Unwritten::Conflict(why) = &unwritten {
-                tracing::info!("Kubernetes is compared anew: {why}");
+                tracing::info!("store conflict, syncing Kubernetes resources again: {why}");
                 self.again = None;
             } else {
-                tracing::error!("what Kubernetes has is not in the store yet: {unwritten}");
+                tracing::error!("cannot store Kubernetes resources, retrying: {unwritten}");
             }
         }
         self.is_stale = true;
         self.plan = plan;
     }
 
-    /// What is to be told, if that may be anything new.
+    /// Computes the status updates, or returns `None` if nothing has changed or it is too early.
     fn reports(&mut self) -> Option<Due> {
         let active = self.shared.config.latest();
         let addresses = self.addresses();
@@ -205,7 +204,7 @@ impl Session<'_> {
         Some(Arc::new(due))
     }
 
-    /// Where nodes are: clients reach each Gateway's ports there.
+    /// The IP addresses of all nodes, where clients reach each Gateway's ports.
     fn addresses(&self) -> Vec<IpAddr> {
         let peers = self.shared.member.node.gossip().peers();
         let host =
@@ -225,14 +224,14 @@ impl Session<'_> {
                 .shared
                 .on_member(async move { store.write_as_leader(&batch, term, TRY).await })
                 .await
-                .unwrap_or_else(|| Err(Unwritten::Unreachable("this node stops".to_owned())));
+                .unwrap_or_else(|| Err(Unwritten::Unreachable("this node is shutting down".to_owned())));
             let outcome = match written {
                 Ok(_) => &self.shared.metrics.proposed,
                 Err(_) => &self.shared.metrics.not_proposed,
             };
             outcome.increment(1);
             let stored = written?;
-            tracing::info!(resources = count, stored, "from Kubernetes");
+            tracing::info!(resources = count, stored, "stored changes from Kubernetes");
         }
         Ok(())
     }

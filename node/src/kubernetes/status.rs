@@ -1,13 +1,13 @@
-//! What is told to an API server of its objects: conditions, made of the problems that compiling found. Pure, and the same on
-//! every node, so that two who tell say the same.
+//! Builds resource statuses from the problems found during compilation. The result is deterministic, so two nodes that
+//! both write a status agree.
 //!
-//! | kinds | what is told |
+//! | kinds | status |
 //! | --- | --- |
 //! | GatewayClass, Envoy Gateway's Backend | Accepted |
 //! | Gateway | see [`gateway`] |
 //! | HTTPRoute, InferencePool | see [`parents`] |
-//! | BackendTLSPolicy, BackendTrafficPolicy, ClientTrafficPolicy, SecurityPolicy | Accepted, ResolvedRefs, for each Gateway that it concerns |
-//! | the AI gateway's and our own | Accepted, or else NotAccepted: one condition, as Envoy AI Gateway has it |
+//! | BackendTLSPolicy, BackendTrafficPolicy, ClientTrafficPolicy, SecurityPolicy | Accepted and ResolvedRefs per affected Gateway |
+//! | Envoy AI Gateway's and Tollgate's kinds | one condition, Accepted or NotAccepted, as in Envoy AI Gateway |
 
 use std::net::IpAddr;
 
@@ -22,40 +22,41 @@ use super::ours::Ours;
 use super::parents;
 use crate::config::entry::{Holdings, name_of};
 
-/// A longer message is cut: nobody reads on, and the API server takes no more than 32 KiB.
+/// Longer messages are truncated for readability. The API server's limit is 32 KiB.
 const MOST_MESSAGE_CHARS: usize = 2_000;
-/// Gateway API has room for no more.
+/// Gateway API's limit for `status.ancestors`.
 const MOST_ANCESTORS: usize = 16;
-/// Says of a condition that all is well.
-const SERVED: &str = "served";
+/// The condition message of an object without problems.
+const SERVED: &str = "no problems found";
 
-/// What statuses are made of.
+/// The inputs from which statuses are built.
 pub(crate) struct View<'a> {
     pub(crate) mirror: &'a Mirror,
-    /// The store's resources that were compiled.
+    /// The stored resources that were compiled.
     pub(crate) holdings: &'a Holdings,
-    /// What compiling them found.
+    /// The problems found by compiling them.
     pub(crate) found: &'a [Problem],
-    /// About objects that are not in the store.
+    /// Problems of objects that could not be stored.
     pub(crate) refused: &'a [Problem],
-    /// As API servers write it.
+    /// The current time in RFC 3339 format.
     pub(crate) now: &'a str,
-    /// Where nodes serve.
+    /// The IP addresses of the nodes.
     pub(crate) addresses: &'a [IpAddr],
 }
 
-/// A status that differs from the one that is there.
+/// A status to write, because it differs from the one on the API server.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Report {
     pub(crate) key: ResourceKey,
     pub(crate) api_version: String,
     pub(crate) uid: String,
     pub(crate) status: Value,
-    /// Others write to the same list: the version of the object that it was read from. None: the fields are our own.
+    /// Set if the status is a list shared with other controllers, to make the write conditional. `None` uses
+    /// server-side apply.
     pub(crate) read_at: Option<u64>,
 }
 
-/// What routes of a class may use, by Gateway API's names and in their order.
+/// The `supportedFeatures` of a GatewayClass, sorted by name as Gateway API requires.
 const FEATURES: [&str; 17] = [
     "Gateway",
     "GatewayHTTPListenerIsolation",
@@ -76,7 +77,7 @@ const FEATURES: [&str; 17] = [
     "ReferenceGrant",
 ];
 
-/// One statement.
+/// A Kubernetes status condition.
 #[derive(Clone, Debug)]
 pub(super) struct Condition {
     pub(super) says: &'static str,
@@ -85,15 +86,15 @@ pub(super) struct Condition {
     pub(super) message: String,
 }
 
-/// What is wrong with one object.
+/// The problems of one object.
 pub(super) struct Verdict<'a> {
     pub(super) rejected: Vec<&'a Problem>,
     not_honoured: Vec<&'a Problem>,
-    /// An older version of it serves.
+    /// The object was rejected, and an older version of it is still serving.
     is_kept_back: bool,
 }
 
-/// What has to be told.
+/// Returns the status updates for all owned objects.
 pub(crate) fn reports(view: &View<'_>) -> Vec<Report> {
     let ours = Ours::find(view.mirror, view.holdings);
     let mut reports = Vec::new();
@@ -109,7 +110,7 @@ fn report(view: &View<'_>, ours: &Ours, object: &Object) -> Option<Report> {
     let (status, read_at) = match object.key.kind.as_str() {
         "ReferenceGrant" | "EnvoyProxy" => return None,
         kind if is_content(kind) => return None,
-        // Who serves beside us tells of these; two would never agree on whose word is the last.
+        // Leave these to the Envoy controllers. Otherwise both sides would keep overwriting each other.
         _ if ours.is_shared && is_theirs(object) => return None,
         "GatewayClass" | "Backend" => {
             let accepted = verdict.condition("Accepted", ("Accepted", "Invalid"));
@@ -153,8 +154,8 @@ fn report(view: &View<'_>, ours: &Ours, object: &Object) -> Option<Report> {
     })
 }
 
-/// Older InferencePools have no room for the name of who writes, and older GatewayClasses none for features: they are gone when they
-/// are read.
+/// Removes the fields that older CRDs prune, so that the status compares equal after a write: `controllerName` of
+/// InferencePools and `supportedFeatures` of GatewayClasses.
 fn of_old_kinds(status: &Value, object: &Object) -> Value {
     let mut status = status.clone();
     let was_told = || object.status["conditions"].as_array().is_some_and(|all| !all.is_empty());
@@ -169,7 +170,7 @@ fn of_old_kinds(status: &Value, object: &Object) -> Value {
     status
 }
 
-/// Whether Envoy Gateway or Envoy AI Gateway says in the same place what we would say.
+/// Whether Envoy Gateway or Envoy AI Gateway writes the same status fields of this object.
 fn is_theirs(object: &Object) -> bool {
     let ResourceKey { group, kind, .. } = &object.key;
     kind == "Backend"
@@ -177,7 +178,7 @@ fn is_theirs(object: &Object) -> bool {
 }
 
 impl<'a> View<'a> {
-    /// What there is to say of an object. None: it is not known yet.
+    /// Collects an object's problems. Returns `None` if its current version has not been compiled yet.
     fn verdict(&self, object: &Object) -> Option<Verdict<'a>> {
         let name = name_of(&object.key);
         let held = self.holdings.get(&object.key);
@@ -201,12 +202,12 @@ impl<'a> View<'a> {
         Some(Verdict { is_kept_back: older && !rejected.is_empty(), rejected, not_honoured })
     }
 
-    /// A status of nothing but conditions.
+    /// Builds a status that has only `conditions`.
     fn conditions(&self, object: &Object, conditions: &[Condition]) -> Value {
         json!({"conditions": self.written(conditions, (object.generation, &object.status["conditions"]))})
     }
 
-    /// Conditions as they are written. The time is that of the last change, which is not now if nothing changes.
+    /// Serializes conditions. A condition whose status is unchanged keeps its `lastTransitionTime`.
     pub(super) fn written(&self, conditions: &[Condition], (generation, there): (i64, &Value)) -> Vec<Value> {
         let written = |Condition { says, holds, reason, message }: &Condition| {
             let status = if *holds { "True" } else { "False" };
@@ -223,7 +224,7 @@ impl<'a> View<'a> {
 }
 
 impl Verdict<'_> {
-    /// A condition that holds unless something was rejected.
+    /// A condition that is true unless the object was rejected.
     pub(super) fn condition(
         &self,
         says: &'static str,
@@ -233,13 +234,13 @@ impl Verdict<'_> {
         Condition { says, holds, reason: if holds { good } else { bad }, message: self.message() }
     }
 
-    /// As Envoy AI Gateway says it.
+    /// The single condition that Envoy AI Gateway uses.
     fn accepted_or_not(&self) -> Condition {
         let says = if self.rejected.is_empty() { "Accepted" } else { "NotAccepted" };
         self.condition(says, ("ReconciliationSucceeded", "ReconciliationFailed"))
     }
 
-    /// The problems in words.
+    /// Joins the problems into a condition message.
     pub(super) fn message(&self) -> String {
         let mut words: Vec<String> = self.rejected.iter().map(|problem| told(problem)).collect();
         if self.is_kept_back {
@@ -253,7 +254,7 @@ impl Verdict<'_> {
     }
 }
 
-/// A problem without its place and its resource, which is the object itself.
+/// Formats a problem without its location and resource name, which are redundant in the object's own status.
 pub(super) fn told(problem: &Problem) -> String {
     let own = Problem { at: None, ..problem.clone() }.to_string();
     own.strip_prefix(&format!("{}: ", problem.resource)).map_or(own.clone(), str::to_owned)
@@ -267,7 +268,7 @@ pub(super) fn cut(message: &str) -> String {
     cut
 }
 
-/// The status of a policy: one entry for each Gateway that it concerns, beside those of other controllers.
+/// Builds a policy's status: one entry per affected Gateway, preserving the entries of other controllers.
 fn ancestors(view: &View<'_>, (ours, object): (&Ours, &Object), verdict: &Verdict<'_>) -> Value {
     let there = object.status["ancestors"].as_array().map_or(&[][..], Vec::as_slice);
     let controller = view.mirror.controller();
@@ -280,7 +281,7 @@ fn ancestors(view: &View<'_>, (ours, object): (&Ours, &Object), verdict: &Verdic
         says: "ResolvedRefs",
         holds: unresolved.is_none(),
         reason: if unresolved.is_none() { "ResolvedRefs" } else { "RefNotFound" },
-        message: cut(unresolved.as_deref().unwrap_or("found")),
+        message: cut(unresolved.as_deref().unwrap_or("all references are resolved")),
     };
     for (namespace, name) in concerned(ours, object) {
         let reference = json!({
@@ -296,7 +297,7 @@ fn ancestors(view: &View<'_>, (ours, object): (&Ours, &Object), verdict: &Verdic
     json!({"ancestors": all})
 }
 
-/// The Gateways that a policy is for; what is for something behind them concerns all.
+/// The Gateways that a policy targets. A policy with any other kind of target affects all owned Gateways.
 fn concerned<'a>(ours: &'a Ours, object: &'a Object) -> Vec<(&'a str, &'a str)> {
     let spec = object.spec();
     let several = spec.and_then(|spec| spec["targetRefs"].as_array()).into_iter().flatten();
@@ -313,7 +314,7 @@ fn concerned<'a>(ours: &'a Ours, object: &'a Object) -> Vec<(&'a str, &'a str)> 
     ours.gateways().map(|(namespace, name)| (namespace.as_str(), name.as_str())).collect()
 }
 
-/// Whether `there` says what is wanted. Conditions of others may stand beside it, unless the list is wanted as it is.
+/// Whether `current` already contains `desired`. Extra conditions are allowed unless `is_exact` is set.
 fn is_said(wanted: &Value, there: &Value, is_exact: bool) -> bool {
     match (wanted, there) {
         (Value::Object(wanted), Value::Object(there)) => wanted.iter().all(|(name, wanted)| {

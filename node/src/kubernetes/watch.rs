@@ -1,4 +1,4 @@
-//! One watcher a kind, and who starts them: kinds are looked for again and again.
+//! Runs one watcher per kind, and starts and stops watchers as periodic discovery finds and loses kinds.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -28,50 +28,48 @@ use crate::telemetry::kubernetes::{OfKind, OfKubernetes};
 
 const BAD_REQUEST: u16 = 400;
 const FORBIDDEN: u16 = 403;
-/// The beginning of a watch is forgotten.
+/// The resource version from which a watch started has expired.
 const GONE: u16 = 410;
 
-/// Between two looks for kinds.
 const LOOK: Duration = Duration::from_secs(30);
-/// The same while it does not say what it has.
+/// Used instead of `DISCOVERY_INTERVAL` after discovery fails.
 const AGAIN: Duration = Duration::from_secs(2);
-/// A watch is asked for anew after so many seconds.
+/// Each watch request is renewed after this many seconds.
 const WATCH_S: u32 = 60;
-/// Secrets of others that may be large and many: releases of Helm, tokens.
+/// Field selector that excludes unrelated Secrets that can be large or numerous, such as Helm releases and tokens.
 const NOT_THESE_SECRETS: &str = "type!=helm.sh/release.v1,type!=kubernetes.io/service-account-token,type!=kubernetes.io/dockerconfigjson,type!=bootstrap.kubernetes.io/token";
 
-/// What picks pods.
+/// The only kind that selects pods.
 const POOL: &str = "InferencePool";
 
-/// Something that happened to a kind.
+/// An event and the kind that it concerns.
 pub(super) type Told = (&'static str, Event);
 
-/// What following takes.
+/// Watches all kinds and sends their events to the session.
 #[derive(Clone)]
 pub(super) struct Following {
     pub(super) client: Client,
     pub(super) kinds: Arc<[Kind]>,
     pub(super) pulses: Pulses,
     pub(super) metrics: Arc<OfKubernetes>,
-    /// The kinds as the API server names them.
+    /// The discovered API resource of each kind.
     pub(super) resources: Arc<Mutex<BTreeMap<&'static str, ApiResource>>>,
     pub(super) tell: mpsc::Sender<Told>,
 }
 
-/// A watcher that runs.
 struct Running {
     resource: ApiResource,
     task: AbortHandle,
 }
 
 impl Following {
-    /// Follows every kind until it is dropped.
+    /// Watches every kind until the future is dropped.
     pub(super) async fn run(self) {
         let mut tasks = JoinSet::new();
         let mut running: BTreeMap<&'static str, Running> = BTreeMap::new();
         let mut look = interval(LOOK);
         look.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        // Beside what waits for the API server: it is there for the time when that does not answer.
+        // A separate task, so that the metric is still updated while the API server hangs.
         tasks.spawn(self.clone().show_ages());
         loop {
             tokio::select! {
@@ -83,7 +81,7 @@ impl Following {
                         self.follow(kind.kind, found, (&mut tasks, &mut running)).await;
                     }
                 }
-                // It said why, and is started again at the next look.
+                // A watcher ended and logged the reason. The next discovery restarts it.
                 Some(_) = tasks.join_next() => running.retain(|_, one| !one.task.is_finished()),
             }
         }
@@ -119,17 +117,17 @@ impl Following {
         }
     }
 
-    /// Until the session is over.
+    /// Watches one kind until the session ends.
     async fn watch(&self, kind: &'static str, resource: &ApiResource) {
         let all = watcher::Config::default().timeout(WATCH_S);
         if kind == "Secret" {
             self.watch_with(kind, resource, all.clone().fields(NOT_THESE_SECRETS)).await;
-            tracing::info!(kind, "Kubernetes does not select by type: all are looked at");
+            tracing::info!(kind, "the API server cannot filter by type; watching all Secrets");
         }
         self.watch_with(kind, resource, all).await;
     }
 
-    /// Until the session is over, or the server does not understand what is asked.
+    /// Runs until the session ends or the API server rejects the field selector.
     async fn watch_with(&self, kind: &'static str, resource: &ApiResource, config: watcher::Config) {
         let api = Api::<DynamicObject>::all_with(self.client.clone(), resource);
         let selects = config.field_selector.is_some();
@@ -147,7 +145,7 @@ impl Following {
                         return;
                     }
                     if !is_failing {
-                        tracing::warn!(kind, "Kubernetes: {}", failure.why);
+                        tracing::warn!(kind, "Kubernetes watch failed: {}", failure.why);
                     }
                     is_failing = true;
                     self.count(kind, |of_kind| failure.counter(of_kind));
@@ -187,7 +185,7 @@ impl Following {
     }
 }
 
-/// Pods are many and change often: they are followed where there are pools of them.
+/// Skips Pods unless the InferencePool CRD is installed, because pods are numerous and change often.
 fn only_needed(mut found: Vec<(Kind, Found)>) -> Vec<(Kind, Found)> {
     let has_no_pools = found.iter().any(|(kind, found)| kind.kind == POOL && *found == Found::Missing);
     for (_, found) in found.iter_mut().filter(|(kind, _)| has_no_pools && kind.kind == "Pod") {
@@ -196,11 +194,11 @@ fn only_needed(mut found: Vec<(Kind, Found)>) -> Vec<(Kind, Found)> {
     found
 }
 
-/// What was read of a kind's objects.
+/// The parsed objects of one kind, cached to avoid parsing unchanged manifests again.
 #[derive(Default)]
 struct Known {
     now: BTreeMap<ResourceKey, Arc<Held>>,
-    /// Before the list that has begun.
+    /// The objects from before the list in progress.
     before: BTreeMap<ResourceKey, Arc<Held>>,
 }
 
@@ -214,7 +212,7 @@ fn read(resource: &ApiResource, event: watcher::Event<DynamicObject>, known: &mu
         now.extend(object.held.as_ref().map(|held| (object.key.clone(), Arc::clone(held))));
         Some(Box::new(object))
     };
-    // What is to go and waits for somebody's finalizer is gone for us. Pods say themselves whether they still serve.
+    // An object that waits for a finalizer counts as deleted. Terminating pods are marked as not ready instead.
     let ends = |one: &DynamicObject| one.metadata.deletion_timestamp.is_some() && resource.kind != "Pod";
     match event {
         watcher::Event::InitApply(one) if ends(&one) => None,
@@ -241,9 +239,9 @@ fn read(resource: &ApiResource, event: watcher::Event<DynamicObject>, known: &mu
     }
 }
 
-/// Why a kind is not heard of.
+/// The reason a list or watch request failed.
 struct Failure {
-    /// Of HTTP; 0 where there was no answer.
+    /// The HTTP status, or 0 if there was no response.
     code: u16,
     why: String,
 }

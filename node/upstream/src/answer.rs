@@ -1,13 +1,12 @@
-//! The body of an upstream's answer, never compressed: nobody asks for it, but some proxies in front of providers compress
-//! nevertheless, and what can't be read can't be metered or translated.
+//! The body of an upstream response, decompressed if necessary. The gateway does not request compression, but some
+//! proxies compress anyway, and a compressed body cannot be metered or translated.
 //!
-//! It is decoded as it comes, a small piece at a time and none of it twice, so that events leave when they are there and
-//! a few bytes can't become more than a client has taken.
+//! Decompression is incremental and in small steps, so that events are forwarded without delay and a small input cannot
+//! expand faster than the client reads.
 
 use std::io::{self, Write};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
-use std::{error, fmt};
 
 use brotli_decompressor::DecompressorWriter;
 use bytes::Bytes;
@@ -15,20 +14,20 @@ use flate2::write::MultiGzDecoder;
 use http::{HeaderMap, Response, header};
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 
-/// Decoded at once.
+/// Compressed bytes decoded in one step.
 const STEP_BYTES: usize = 1024;
-/// The max output of one step. The whole body has the same limits as one that is not compressed.
+/// Max output of one step. The complete body has the same limits as an uncompressed one.
 const MOST_BYTES: usize = 64 * 1024 * 1024;
 const BROTLI_BUFFER_BYTES: usize = 4 * 1024;
 
-/// A body that is still coming.
+/// A streaming upstream response body.
 pub struct Answer {
     body: Incoming,
-    /// None: it comes as it is.
+    /// `None` if the body is not compressed.
     encoded: Option<Box<Encoded>>,
 }
 
-/// What is left to decode, and how.
+/// The decoder and its pending input.
 struct Encoded {
     decoder: Decoder,
     came: Bytes,
@@ -40,34 +39,25 @@ enum Decoder {
     Brotli(Box<DecompressorWriter<Sink>>),
 }
 
-/// Takes what was decoded, as long as it is not too much.
+/// Collects the output of one step, up to `MAX_STEP_OUTPUT_BYTES`.
 #[derive(Default)]
 struct Sink {
     decoded: Vec<u8>,
 }
 
-/// Why no more comes.
-#[derive(Debug)]
+/// An error while reading an upstream response body.
+#[derive(Debug, thiserror::Error)]
 pub enum Broken {
-    /// The connection ended.
+    /// The connection failed.
+    #[error("{0}")]
     Connection(hyper::Error),
-    /// It is not packed as it says.
+    /// The body does not match its `Content-Encoding`.
+    #[error("cannot decompress the response body: {0}")]
     Encoding(io::Error),
 }
 
-impl fmt::Display for Broken {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Connection(error) => error.fmt(f),
-            Self::Encoding(error) => write!(f, "what came can't be decompressed: {error}"),
-        }
-    }
-}
-
-impl error::Error for Broken {}
-
 impl Answer {
-    /// The body as it was before it was compressed, and headers that say so. An encoding that is not known stays in them.
+    /// Wraps the body in a decoder and removes the encoding headers. An unknown encoding is left unchanged.
     pub fn of(response: Response<Incoming>) -> Response<Self> {
         let (mut head, body) = response.into_parts();
         let decoder = match encoding(&head.headers).as_str() {
@@ -138,7 +128,7 @@ impl Body for Answer {
 }
 
 impl Encoded {
-    /// Decodes what came until there is something to hand out. None: all of it is decoded.
+    /// Decodes pending input until there is output. Returns `None` when the input is used up.
     fn step(&mut self) -> io::Result<Option<Bytes>> {
         while !self.came.is_empty() {
             let piece = self.came.split_to(self.came.len().min(STEP_BYTES));
@@ -150,7 +140,7 @@ impl Encoded {
         Ok(None)
     }
 
-    /// No more comes: an error if something is missing.
+    /// Flushes the decoder at the end of the body. Fails if the body is truncated.
     fn finish(&mut self) -> io::Result<Option<Bytes>> {
         let rest = self.decoder.finish()?;
         Ok(Some(rest).filter(|rest| !rest.is_empty()))
@@ -189,7 +179,7 @@ impl Decoder {
 impl Write for Sink {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         if self.decoded.len() + bytes.len() > MOST_BYTES {
-            return Err(io::Error::other(format!("it is larger than the {MOST_BYTES} bytes that are taken")));
+            return Err(io::Error::other(format!("the output exceeds the limit of {MOST_BYTES} bytes")));
         }
         self.decoded.extend_from_slice(bytes);
         Ok(bytes.len())

@@ -1,5 +1,5 @@
-//! One short question over HTTP, to whoever hands out credentials: by the way of the backend that they are for, and where that
-//! has none of its own as the environment says. Who is next door is asked straight.
+//! One-off HTTP requests to credential endpoints. They use the backend's proxy, or else the proxy from the environment.
+//! Local metadata endpoints are reached directly.
 
 use std::time::Duration;
 
@@ -15,13 +15,13 @@ use tollgate_crds::Egress;
 use super::connect::{Connector, Reach};
 
 const LONGEST_ANSWER: usize = 256 * 1024;
-/// Of what a server says in its defence.
+/// Max characters of a server's error message to report.
 const LONGEST_COMPLAINT: usize = 300;
 
-/// Why there is no answer to go on with. It says who was asked and what came, and never what was sent.
+/// A failed request. The message names the server and its response, and never includes the request's contents.
 #[derive(Debug)]
 pub(super) struct Unanswered {
-    /// It answered, and said no.
+    /// The server returned a 4xx status.
     pub(super) is_refusal: bool,
     why: String,
 }
@@ -32,7 +32,7 @@ impl From<Unanswered> for String {
     }
 }
 
-/// The answer's text; anything but a success is an error.
+/// Sends a request and returns the response body. Any status other than 2xx is an error.
 pub(super) async fn ask(
     request: Request<Full<Bytes>>,
     timeout: Duration,
@@ -43,29 +43,29 @@ pub(super) async fn ask(
     let told_nothing = request.body().is_end_stream();
     let answered = tokio::time::timeout(timeout, exchange(request, way)).await;
     let (status, body) = answered
-        .map_err(|_| failed(format!("{whom} did not answer within {} s", timeout.as_secs())))?
+        .map_err(|_| failed(format!("{whom} did not respond within {} s", timeout.as_secs())))?
         .map_err(|error| failed(format!("{whom}: {error}")))?;
     if status.is_success() {
         return Ok(body);
     }
     let said = if told_nothing { Some(body.as_str()) } else { None };
-    let why = format!("{whom} answered {status}{}", complaint(&body, said));
+    let why = format!("{whom} returned {status}{}", complaint(&body, said));
     Err(Unanswered { is_refusal: status.is_client_error(), why })
 }
 
-/// A question with a form.
+/// Builds a POST request with a URL-encoded form.
 pub(super) fn form(uri: &str, fields: &[(&str, &str)]) -> Result<Request<Full<Bytes>>, String> {
     let body = form_urlencoded::Serializer::new(String::new()).extend_pairs(fields).finish();
     let request = Request::post(uri)
         .header(header::CONTENT_TYPE, "application/x-www-form-urlencoded")
         .header(header::ACCEPT, "application/json")
         .body(Full::new(Bytes::from(body)));
-    request.map_err(|error| format!("{uri} can't be asked: {error}"))
+    request.map_err(|error| format!("cannot build a request for {uri}: {error}"))
 }
 
 async fn exchange(request: Request<Full<Bytes>>, way: &Egress) -> Result<(StatusCode, String), String> {
     let connector = Connector::new(&Reach::other(request.uri(), way.clone()))?;
-    // Not kept: it is used once in many minutes, each time perhaps on another worker.
+    // No connection pooling: requests are minutes apart and may run on different workers.
     let client: Client<_, Full<Bytes>> =
         Client::builder(TokioExecutor::new()).pool_max_idle_per_host(0).build(connector);
     let response = client.request(request).await.map_err(|error| {
@@ -74,12 +74,12 @@ async fn exchange(request: Request<Full<Bytes>>, way: &Egress) -> Result<(Status
     })?;
     let status = response.status();
     let body = Limited::new(response.into_body(), LONGEST_ANSWER).collect().await;
-    let body = body.map_err(|error| format!("its answer broke off: {error}"))?.to_bytes();
+    let body = body.map_err(|error| format!("cannot read the response body: {error}"))?.to_bytes();
     Ok((status, String::from_utf8_lossy(&body).into_owned()))
 }
 
-/// What an error says of itself, in the forms that OAuth (RFC 6749, section 5.2), Google and Amazon have for it. In any other
-/// form it might hold what was sent: then `otherwise` is told.
+/// Extracts the message from an OAuth (RFC 6749, section 5.2), Google or AWS error response. A body in any other format
+/// might echo secrets from the request, so `fallback` is used instead.
 fn complaint(body: &str, otherwise: Option<&str>) -> String {
     let answer = serde_json::from_str::<Value>(body).unwrap_or_default();
     let member = |name: &str| answer.get(name).and_then(Value::as_str);
@@ -99,7 +99,7 @@ fn complaint(body: &str, otherwise: Option<&str>) -> String {
     if said.is_empty() { said } else { format!(": {said}") }
 }
 
-/// The text of an element of XML that needs no escapes.
+/// Returns the text of the first XML element called `name`. Does not decode entities.
 pub(super) fn element<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
     let (_, rest) = xml.split_once(&format!("<{name}>"))?;
     let (text, _) = rest.split_once(&format!("</{name}>"))?;

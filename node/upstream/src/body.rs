@@ -1,4 +1,4 @@
-//! The request body on its way upstream: slices of what the client sent, written one after the other, or as it comes.
+//! The body of an upstream request: either buffered slices of the client's body, or the client's body as a stream.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -11,11 +11,11 @@ use bytes::Bytes;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 use tollgate_api::edit::Segments;
 
-/// What an upstream is sent.
+/// The body of an upstream request.
 pub enum UpstreamBody {
-    /// All of it is here.
+    /// A body that is completely in memory.
     Known(SegmentsBody),
-    /// It is still coming.
+    /// A body that is still arriving from the client.
     Flowing(Incoming),
 }
 
@@ -26,7 +26,7 @@ impl From<Segments> for UpstreamBody {
 }
 
 impl UpstreamBody {
-    /// A body that is here, and that says when the first of it was sent.
+    /// Creates a buffered body that sets `was_sent` when its first chunk is sent.
     pub fn noting(segments: Segments, was_sent: &Arc<AtomicBool>) -> Self {
         Self::Known(SegmentsBody { was_sent: Arc::clone(was_sent), ..segments.into() })
     }

@@ -1,42 +1,42 @@
-//! Passive health of one upstream address: a breaker that opens after failures in a row, lets one probe through when
-//! its rest is over, and closes again on the first success. Time is an argument; all state is in atomics, since every
-//! request asks.
+//! A circuit breaker for passive health checking of one upstream address. It opens after consecutive failures, allows
+//! one probe after a cooldown, and closes on the first success. The caller supplies the time. All state is atomic,
+//! because every request reads it.
 //!
 //! ```text
-//!            5 failures                 rest over: one probe
+//!            5 failures               cooldown over: one probe
 //!   Closed ────────────▶ Open ────────────────────────────▶ HalfOpen ── success ──▶ Closed
-//!                         ▲                                     │
-//!                         └───────────── failure (twice the rest, up to 60 s) ◀┘
+//!                         ▲                                                    │
+//!                         └────────── failure (cooldown doubles, up to 60 s) ◀─┘
 //! ```
 //!
-//! What other nodes found is a hint: while they say that it fails, one failure of our own is enough to open, and a healthy
-//! address of the same kind is taken first. It shuts nothing by itself, since their network is not ours.
+//! Failures that other nodes report only make the address suspect: one local failure then opens the breaker, and
+//! equivalent healthy addresses are preferred. Such reports never open the breaker, because those nodes use a different
+//! network path.
 
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 
 use crate::per_model::PerModel;
 
-/// Failures in a row that open the breaker.
+/// Consecutive failures that open the breaker.
 const FAILURES_TO_OPEN: u32 = 5;
-/// The first rest.
 const FIRST_REST_MS: u64 = 2_000;
-/// The longest rest, whether for failures or because the upstream asked for it.
+/// Applies both to failures and to `Retry-After`.
 const LONGEST_REST_MS: u64 = 60_000;
-/// A probe that was never answered for does not block the next for longer than this.
+/// Max time for which an unfinished probe blocks the next one.
 const PROBE_WINDOW_MS: u64 = 10_000;
 
-/// Whether an address should be called. The later, the worse.
+/// The health of an address, ordered from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Health {
-    /// Call it.
+    /// Healthy.
     Closed,
-    /// It is not known to fail here, but others found that it does.
+    /// Healthy on this node, but other nodes report failures.
     Doubted,
-    /// Its rest is over: one caller may try, see [`Breaker::probe`].
+    /// The cooldown is over and one request may probe the address. See [`Breaker::probe`].
     HalfOpen,
-    /// It asked to be left alone for a while (`Retry-After`).
+    /// The upstream asked for a pause (`Retry-After`).
     Resting,
-    /// It failed again and again; not before its rest is over.
+    /// The address failed repeatedly and its cooldown is not over.
     Open,
 }
 
@@ -44,11 +44,11 @@ pub enum Health {
 #[derive(Debug, Default)]
 pub struct Breaker {
     failures: AtomicU32,
-    /// How often it opened since the last success.
+    /// How many times the breaker has opened since the last success.
     trips: AtomicU32,
-    /// 0: closed. Otherwise the time when a probe may go.
+    /// The time at which a probe is allowed, or 0 if the breaker is closed.
     open_until_ms: AtomicU64,
-    /// A probe was let through and has not ended.
+    /// A probe is in flight.
     probing: AtomicBool,
     rest_until_ms: AtomicU64,
     doubted_until_ms: AtomicU64,
@@ -57,7 +57,7 @@ pub struct Breaker {
 }
 
 impl Breaker {
-    /// Looks, without changing anything.
+    /// Returns the current health without changing any state.
     pub fn check(&self, now_ms: u64) -> Health {
         let open_until_ms = self.open_until_ms.load(Ordering::Relaxed);
         if open_until_ms > now_ms {
@@ -79,18 +79,20 @@ impl Breaker {
         self.check(now_ms).max(of_model)
     }
 
-    /// Takes the probe of the address and of the model, whichever is half-open.
+    /// Claims the probes of the address and of the model, where their breakers have opened. Returns whether the request
+    /// may proceed.
     pub fn probe_model(&self, model: &str, now_ms: u64) -> bool {
         let may_pass = |breaker: &Self| breaker.open_until().is_none() || breaker.probe(now_ms);
         may_pass(self) && self.models.get(model).is_none_or(|breaker| may_pass(&breaker))
     }
 
-    /// What is left of the pause that it asked for.
+    /// The remaining time of the pause that the upstream asked for.
     pub fn rest_ms(&self, now_ms: u64) -> u64 {
         self.rest_until_ms.load(Ordering::Relaxed).saturating_sub(now_ms)
     }
 
-    /// Takes the one probe of a half-open breaker. False: somebody else has it.
+    /// Claims the single probe of a half-open breaker. Returns false if no probe is due or another request has claimed
+    /// it.
     pub fn probe(&self, now_ms: u64) -> bool {
         let due_ms = self.open_until_ms.load(Ordering::Relaxed);
         let next_ms = now_ms + PROBE_WINDOW_MS;
@@ -106,9 +108,9 @@ impl Breaker {
         taken
     }
 
-    /// It answered.
+    /// Records a success, which closes the breaker.
     pub fn succeeded(&self) {
-        // Read before writing: in good times nobody dirties the cache line.
+        // Read before writing, so that a healthy address never dirties the cache line.
         let set = |what: &AtomicU64| what.load(Ordering::Relaxed) > 0;
         if self.failures.load(Ordering::Relaxed) > 0
             || set(&self.open_until_ms)
@@ -122,12 +124,12 @@ impl Breaker {
         }
     }
 
-    /// It could not be reached, timed out, or said that it is broken.
+    /// Records a connection failure, timeout or server error.
     pub fn failed(&self, now_ms: u64) {
         let failures = self.failures.fetch_add(1, Ordering::Relaxed).saturating_add(1);
         let was_open = self.open_until_ms.load(Ordering::Relaxed) > 0;
         if was_open && !self.probing.swap(false, Ordering::Relaxed) {
-            return; // A straggler from before it opened says nothing new.
+            return; // Ignore requests that started before the breaker opened.
         }
         let is_doubted = self.doubted_until_ms.load(Ordering::Relaxed) > now_ms;
         if failures >= FAILURES_TO_OPEN || was_open || is_doubted {
@@ -138,17 +140,17 @@ impl Breaker {
         }
     }
 
-    /// Until when it is open, if it opened here and no success has come since.
+    /// The end of the cooldown, if the breaker has opened on this node since the last success.
     pub fn open_until(&self) -> Option<u64> {
         Some(self.open_until_ms.load(Ordering::Relaxed)).filter(|until_ms| *until_ms > 0)
     }
 
-    /// Others found that it fails.
+    /// Marks the address as suspect, because other nodes report failures.
     pub fn doubt(&self, until_ms: u64) {
         self.doubted_until_ms.store(until_ms, Ordering::Relaxed);
     }
 
-    /// It asked for a pause.
+    /// Records a pause that the upstream asked for.
     pub fn rest(&self, now_ms: u64, pause_ms: u64) {
         self.rest_until_ms.fetch_max(now_ms + pause_ms.min(LONGEST_REST_MS), Ordering::Relaxed);
     }

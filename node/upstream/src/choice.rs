@@ -1,41 +1,41 @@
-//! Which candidate is next? Pure: health and chance are arguments.
+//! Selects the next backend for a request. A pure function: health and randomness are arguments.
 //!
-//! The lowest priority number that still has an untried, ready candidate is chosen from: the nearest, by weight. A candidate
-//! of weight 0 gets nothing (Gateway API's meaning). Where none is ready, one that asked for a rest is disturbed, and
-//! before anything was tried, even one that is broken: better a try than a certain no. One that other nodes doubt is as good
-//! as ready, but for others of its priority.
+//! Selection uses the lowest priority number that has an untried, usable candidate, then the nearest distance, then
+//! weight. A candidate with weight 0 is never selected, as in Gateway API. A suspect candidate is usable, but ranks
+//! after the ready ones of its priority. If none is usable, a paused candidate is selected. On the first attempt, even
+//! an unhealthy one is selected, because trying is better than a certain refusal.
 
 use tollgate_crds::Distance;
 
-/// Whether a candidate should be called now. The later, the worse.
+/// Whether a candidate should receive requests, ordered from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Readiness {
-    /// It is healthy, or due for a probe.
+    /// Healthy, or due for a probe.
     Ready,
-    /// It is not known to fail, but other nodes say that it does.
+    /// Healthy on this node, but other nodes report failures.
     Doubted,
-    /// It asked to be left alone.
+    /// The upstream asked for a pause.
     Resting,
-    /// It failed again and again.
+    /// The circuit breaker is open.
     Broken,
 }
 
-/// What choosing needs to know of a candidate.
+/// The properties of a candidate that selection uses.
 #[derive(Clone, Copy, Debug)]
 pub struct Standing {
-    /// The lowest goes first.
+    /// Lower numbers are preferred.
     pub priority: u32,
-    /// Within a priority the nearest go first.
+    /// Within a priority, nearer candidates are preferred.
     pub distance: Distance,
-    /// Its share among those that are alike in both.
+    /// The share of traffic among candidates of equal priority and distance.
     pub weight: u32,
-    /// Its health.
+    /// The candidate's health.
     pub readiness: Readiness,
-    /// Whether this request was there already.
+    /// Whether this request has already tried the candidate.
     pub tried: bool,
 }
 
-/// The next candidate's index. `draw` is uniform in 0..2^32.
+/// Returns the index of the next candidate. `random` is uniform in 0..2^32.
 pub fn next(candidates: impl Iterator<Item = Standing> + Clone, draw: u32) -> Option<usize> {
     let is = |readiness| move |one: &Standing| !one.tried && one.readiness == readiness;
     let untouched = candidates.clone().all(|one| !one.tried);

@@ -1,4 +1,4 @@
-//! How an address is reached: TCP, a Unix socket, or a CONNECT proxy; and TLS on top where the backend asks for it.
+//! Opens upstream connections over TCP, a Unix socket or a CONNECT proxy, with TLS if the backend requires it.
 
 mod environment;
 mod proxy;
@@ -26,21 +26,21 @@ use super::lanes::MayH2;
 use super::tls;
 use race::tcp;
 
-/// A connection, its handshake and a proxy's consent must stand within this time.
+/// Covers the TCP connection, the proxy's CONNECT response and the TLS handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What tells two transports apart; backends that agree in it share connections.
+/// The settings of a connection. Backends with equal settings share a connection pool.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Reach {
     unix: Option<PathBuf>,
     egress: Egress,
     tls: Option<UpstreamTls>,
-    /// HTTP/2 alone.
+    /// Use only HTTP/2.
     pub h2: bool,
 }
 
 impl Reach {
-    /// This endpoint of the backend.
+    /// The settings for one endpoint of a backend.
     pub fn of(backend: &Backend, endpoint: &Endpoint) -> Self {
         let unix = match endpoint {
             Endpoint::Unix { path } => Some(PathBuf::from(path)),
@@ -49,23 +49,23 @@ impl Reach {
         Self { unix, ..Self::to_host(backend) }
     }
 
-    /// Any host of the backend.
+    /// The settings for any TCP endpoint of a backend.
     pub fn to_host(backend: &Backend) -> Self {
         let (egress, tls) = (backend.egress.clone(), backend.tls.clone());
         Self { unix: None, egress, tls, h2: backend.h2 }
     }
 
-    /// The same, over HTTP/2 alone.
+    /// The settings for a direct HTTP/2-only connection.
     pub fn h2(tls: Option<UpstreamTls>) -> Self {
         Self { unix: None, egress: Egress::Straight, tls, h2: true }
     }
 
-    /// Whether it is encrypted.
+    /// Whether connections use TLS.
     pub fn is_tls(&self) -> bool {
         self.tls.is_some()
     }
 
-    /// What is no backend, but belongs to one or to nobody: it is trusted by the machine's own authorities.
+    /// The settings for a server that is not a backend, such as a token endpoint. HTTPS uses the system's root CAs.
     pub fn other(uri: &Uri, egress: Egress) -> Self {
         let (roots, alt_names) = (Roots::System, Vec::new());
         let tls = (uri.scheme_str() == Some("https")).then_some(UpstreamTls {
@@ -80,14 +80,14 @@ impl Reach {
 }
 
 impl Reach {
-    /// Whether it may turn out to be HTTP/2.
+    /// Whether a connection may use HTTP/2.
     pub(super) fn may_h2(&self) -> MayH2 {
         let offered = self.tls.as_ref().is_some_and(|tls| tls.offers_h2);
         if self.h2 || offered { MayH2::Yes } else { MayH2::No }
     }
 }
 
-/// Opens connections for one [`Reach`].
+/// Opens connections with one `TransportConfig`.
 #[derive(Clone)]
 pub struct Connector {
     shared: Arc<Shared>,
@@ -101,7 +101,7 @@ struct Shared {
 }
 
 impl Connector {
-    /// Fails where certificates or names can't be read.
+    /// Creates a connector. Fails if a certificate or server name is invalid.
     pub fn new(reach: &Reach) -> Result<Self, String> {
         let tls = match &reach.tls {
             None => None,
@@ -132,7 +132,7 @@ impl Service<Uri> for Connector {
             opened.map_err(|_| {
                 io::Error::new(
                     io::ErrorKind::TimedOut,
-                    format!("no connection within {} s", CONNECT_TIMEOUT.as_secs()),
+                    format!("connection timed out after {} s", CONNECT_TIMEOUT.as_secs()),
                 )
             })?
         })
@@ -166,7 +166,7 @@ impl Shared {
     }
 }
 
-/// What HTTP is spoken over.
+/// A byte stream that can carry HTTP.
 pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}

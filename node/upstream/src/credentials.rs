@@ -1,11 +1,11 @@
-//! Which key an upstream gets to see: the backend's own, or the client's where the policy's override says so. Nothing
-//! that a client sent as a credential passes otherwise.
+//! Decides which key an upstream receives: the backend's, or the client's if the policy has a credential override. No
+//! other client credential is forwarded.
 
 use http::{HeaderMap, HeaderName, HeaderValue, header};
 use tollgate_api::endpoint::Schema;
 use tollgate_crds::{AwsKeys, Backend, CredentialKind, Sensitive};
 
-/// Headers in which clients send keys, for us or for a provider.
+/// Headers in which clients send credentials for the gateway or a provider.
 const CREDENTIALS: [HeaderName; 6] = [
     header::AUTHORIZATION,
     header::PROXY_AUTHORIZATION,
@@ -14,7 +14,7 @@ const CREDENTIALS: [HeaderName; 6] = [
     HeaderName::from_static("api-key"),
     HeaderName::from_static("x-goog-api-key"),
 ];
-/// Headers that say which of a key's accounts pays: with another's key they are refused, or charge whom they should not.
+/// Headers that select the account to bill. With a different key, they cause a rejection or bill the wrong account.
 const ACCOUNTS: [HeaderName; 6] = [
     HeaderName::from_static("openai-organization"),
     HeaderName::from_static("openai-project"),
@@ -25,21 +25,21 @@ const ACCOUNTS: [HeaderName; 6] = [
 ];
 /// Control headers of the per-request credential override.
 const OVERRIDE_PREFIX: &str = "x-aigw-";
-/// What Amazon reads of a signature beside `authorization`. (What is Bedrock's own begins with `x-amzn-`.)
+/// Prefix of the AWS signature headers other than `authorization`. Bedrock's own headers start with `x-amzn-`.
 const AWS_PREFIX: &str = "x-amz-";
 
-/// Whether this request header is a credential, or asks for one to be used: never forwarded as it came.
+/// Whether a request header carries or selects a credential. Such headers are never forwarded unchanged.
 pub fn is_credential(name: &HeaderName) -> bool {
     let begins = |prefix: &str| name.as_str().starts_with(prefix);
     CREDENTIALS.contains(name) || begins(OVERRIDE_PREFIX) || begins(AWS_PREFIX)
 }
 
-/// Whether this request header goes with the client's own key only.
+/// Whether a request header selects an account, and so is forwarded only with the client's own key.
 pub fn is_of_an_account(name: &HeaderName) -> bool {
     ACCOUNTS.contains(name)
 }
 
-/// Whether clients send a key for `backend` in this header: it is for that backend alone.
+/// Whether this header carries a client's key for `backend`. It must not reach other backends.
 pub fn overrides(backend: &Backend, name: &HeaderName) -> bool {
     backend.credential_override.as_ref().is_some_and(|own| match backend.aws {
         Some(_) => name.as_str().starts_with(own.header.as_str()),
@@ -47,15 +47,16 @@ pub fn overrides(backend: &Backend, name: &HeaderName) -> bool {
     })
 }
 
-/// The key that the client sent for `backend`, where the policy lets it.
+/// Returns the key that the client sent for `backend`, if the policy allows an override.
 pub fn own_key<'a>(backend: &Backend, client: &'a HeaderMap) -> Option<&'a str> {
     let own = backend.credential_override.as_ref()?;
     let sent = client.get(&own.header)?.to_str().ok()?;
-    // The header may be the one in which clients send bearer tokens.
+    // The override header may be `Authorization`.
     Some(sent.strip_prefix("Bearer ").unwrap_or(sent).trim()).filter(|key| !key.is_empty())
 }
 
-/// The keys with which the client wants its request to `backend` signed, where the policy lets it. Half a pair is none.
+/// Returns the AWS keys that the client sent for `backend`, if the policy allows an override. An incomplete pair is an
+/// error.
 pub fn own_keys(backend: &Backend, client: &HeaderMap) -> Result<Option<AwsKeys>, NoCredential> {
     let (Some(_), Some(own)) = (&backend.aws, &backend.credential_override) else {
         return Ok(None);
@@ -78,17 +79,17 @@ pub fn own_keys(backend: &Backend, client: &HeaderMap) -> Result<Option<AwsKeys>
     Err(name(missing).map_or(NoCredential::Unfit, NoCredential::NotSent))
 }
 
-/// Why a request can't be given a credential.
+/// The reason no credential can be added to a request.
 #[derive(Debug)]
 pub enum NoCredential {
-    /// The policy wants the client's own key, and the client sent none in this header.
+    /// The policy requires the client's own key, and this header is missing.
     NotSent(HeaderName),
-    /// The key can't stand in a header.
+    /// The key is not a valid header value.
     Unfit,
 }
 
-/// Puts the caller's own key into `headers`, where it brought one and may; else the backend's is [shown](show) when the request is
-/// sent.
+/// Adds the client's own key to `headers`, if it sent one and the policy allows it. Otherwise `set_key_header` adds the
+/// backend's key when the request is sent.
 pub fn inject(backend: &Backend, client: &HeaderMap, headers: &mut HeaderMap) -> Result<(), NoCredential> {
     let Some(own) = &backend.credential_override else { return Ok(()) };
     headers.remove(&own.header);
@@ -99,9 +100,9 @@ pub fn inject(backend: &Backend, client: &HeaderMap, headers: &mut HeaderMap) ->
     }
 }
 
-/// Puts a key into `headers`, in the place where the backend's provider looks for it.
+/// Sets the header in which the backend's provider expects the key.
 pub fn show(backend: &Backend, key: &str, headers: &mut HeaderMap) -> Result<(), NoCredential> {
-    // Without one of its own it takes the caller's tokens.
+    // A backend without its own credential receives the client's bearer token.
     let kind = backend.credential.as_ref().map_or(CredentialKind::ApiKey, |credential| credential.kind);
     let (name, text) = match kind {
         CredentialKind::ApiKey if backend.google.is_none() && backend.schema == Schema::GcpVertexAi => {

@@ -1,4 +1,4 @@
-//! A user's token for one that another service takes: OAuth 2.0 Token Exchange (RFC 8693).
+//! OAuth 2.0 Token Exchange (RFC 8693): exchanges a user's token for one that another service accepts.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ use super::oidc::basic;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 const GRANT: &str = "urn:ietf:params:oauth:grant-type:token-exchange";
-/// What an actor's token is, whoever made it.
+/// The type of every actor token, whether configured or signed here.
 const JWT: &str = "urn:ietf:params:oauth:token-type:jwt";
 
 #[derive(Deserialize)]
@@ -29,7 +29,7 @@ struct Granted {
     expires_in: Option<u64>,
 }
 
-/// Another token of the user, and how long it may be kept.
+/// Exchanges the user's token. Returns the new token and how long it may be cached.
 pub async fn exchanged(exchange: &TokenExchange, token: &str) -> Result<(String, Duration), String> {
     let TokenExchange { endpoint, client, fields, actor, keep } = exchange;
     let actor = actor.as_ref().map(|actor| signed(actor, endpoint, clock::unix_ms() / 1_000)).transpose()?;
@@ -44,12 +44,12 @@ pub async fn exchanged(exchange: &TokenExchange, token: &str) -> Result<(String,
     }
     let answer = ask(request, TIMEOUT, &Egress::Surroundings).await?;
     let Granted { access_token, expires_in } = serde_json::from_str(&answer)
-        .map_err(|_| format!("{endpoint} answered something else than an access_token"))?;
+        .map_err(|_| format!("{endpoint} returned a response without access_token"))?;
     let life = Duration::from_secs(expires_in.unwrap_or_default());
     Ok((access_token, keep.map_or(life, |keep| keep.min(life))))
 }
 
-/// The token of who acts, as of `now_s` seconds since 1970.
+/// Returns the actor token, signing one if necessary. `now_s` is in Unix seconds.
 fn signed(actor: &Actor, audience: &str, now_s: u64) -> Result<String, String> {
     let (issuer, subject, key, algorithm, life) = match actor {
         Actor::Token(token) => return Ok(token.expose().to_owned()),
@@ -69,7 +69,7 @@ fn signed(actor: &Actor, audience: &str, now_s: u64) -> Result<String, String> {
     Ok(format!("{text}.{}", BASE64.encode(signature)))
 }
 
-/// As RFC 7518, section 3, says.
+/// Computes a JWS signature (RFC 7518, section 3).
 fn sign(algorithm: &str, key: &[u8], text: &[u8]) -> Result<Vec<u8>, String> {
     let by_secret = |algorithm| Ok(hmac::sign(&hmac::Key::new(algorithm, key), text).as_ref().to_vec());
     let encoding: &'static dyn RsaEncoding = match algorithm {
@@ -86,7 +86,7 @@ fn sign(algorithm: &str, key: &[u8], text: &[u8]) -> Result<Vec<u8>, String> {
             let curve = match algorithm {
                 "ES256" => &signature::ECDSA_P256_SHA256_FIXED_SIGNING,
                 "ES384" => &signature::ECDSA_P384_SHA384_FIXED_SIGNING,
-                _ => return Err(format!("{algorithm} is not had here")),
+                _ => return Err(format!("unsupported signing algorithm {algorithm}")),
             };
             let random = SystemRandom::new();
             let pair = EcdsaKeyPair::from_pkcs8(curve, pkcs8(key)?.secret_pkcs8_der(), &random);
@@ -101,11 +101,11 @@ fn sign(algorithm: &str, key: &[u8], text: &[u8]) -> Result<Vec<u8>, String> {
 }
 
 fn pkcs8(key: &[u8]) -> Result<PrivatePkcs8KeyDer<'static>, String> {
-    PrivatePkcs8KeyDer::from_pem_slice(key).map_err(|_| "its private key is not PKCS #8 in PEM".to_owned())
+    PrivatePkcs8KeyDer::from_pem_slice(key).map_err(|_| "the private key is not PKCS #8 PEM".to_owned())
 }
 
 fn unusable(error: &impl std::fmt::Display) -> String {
-    format!("its private key can't sign: {error}")
+    format!("cannot sign with the private key: {error}")
 }
 
 #[cfg(test)]

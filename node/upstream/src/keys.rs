@@ -1,10 +1,10 @@
-//! The API keys of one backend. The one that is least used serves next, and one that its provider turned away rests while
-//! others serve. All state is in atomics, since every request asks.
+//! The API keys of one backend. Each request uses the least busy key. A key that the provider rejects is paused while
+//! the others serve. All state is atomic, because every request reads it.
 //!
 //! ```text
-//! choose ─▶ InUse ─▶ request ─┬─ answer ─▶ dropped at its end
-//!              ▲              └─ 429, 401, 402 ─▶ turned_away: rests ─┐
-//!              └──────────────── another that does not rest ◀────────┘
+//! choose ─▶ KeyGuard ─▶ request ─┬─ response ─▶ dropped when it ends
+//!              ▲                 └─ 429, 401, 402 ─▶ key is paused ─┐
+//!              └──────────────── another key that is not paused ◀───┘
 //! ```
 
 use std::sync::Arc;
@@ -14,13 +14,13 @@ use tollgate_crds::{ApiKey, Sensitive};
 
 use crate::per_model::PerModel;
 
-/// The longest rest, whatever the provider asks for: limits end sooner than some say.
+/// Caps the pause that a provider asks for, because some overstate it.
 const LONGEST_REST_MS: u64 = 60_000;
 
-/// See the file's purpose.
+/// The API keys of one backend and their usage.
 pub struct Keys {
     keys: Vec<Arc<Key>>,
-    /// Counts up with each choice: of keys that are used alike the one that served longest ago is next.
+    /// Incremented on each selection. Among equally busy keys, the least recently used is next.
     turn: AtomicU64,
 }
 
@@ -35,28 +35,28 @@ struct Key {
     rate_limits: PerModel,
 }
 
-/// A key while a request is under way with it.
+/// Counts a request as in flight on a key until it is dropped.
 pub struct InUse {
     key: Arc<Key>,
 }
 
-/// What may be told of a key: never the key.
+/// Usage statistics of a key, without the secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Standing {
-    /// Its place in the backend's list.
+    /// The key's position in the backend's list.
     pub number: u32,
-    /// Requests that use it now.
+    /// Requests in flight.
     pub running: u32,
-    /// All that used it.
+    /// Total requests.
     pub requests: u64,
-    /// Those of them that the provider refused because of it.
+    /// Requests that the provider rejected because of the key.
     pub turned_away: u64,
-    /// For how long it is still left alone, for at least one model.
+    /// The longest remaining pause for any model.
     pub rest_ms: u64,
 }
 
 impl Keys {
-    /// Keys that were known `before` keep their standing.
+    /// Creates the pool. Keys that are also in `previous` keep their state.
     pub fn new(keys: &[ApiKey], before: Option<&Self>) -> Self {
         let known = |wanted: &ApiKey| {
             let mut known = before.iter().flat_map(|before| &before.keys);
@@ -67,18 +67,18 @@ impl Keys {
         Self { keys: keys.collect(), turn: AtomicU64::new(turn) }
     }
 
-    /// Whether one could take over from another.
+    /// Whether there is another key to fail over to.
     pub fn are_several(&self) -> bool {
         self.keys.len() > 1
     }
 
-    /// Whether none is left that does not rest.
+    /// Whether every key is paused for `model`.
     pub fn all_rest(&self, model: &str, now_ms: u64) -> bool {
         self.keys.iter().all(|key| key.rest_for_ms(model, now_ms) > 0)
     }
 
-    /// The key for the next request: the least used that does not rest. Where all rest, the one whose rest ends first: better
-    /// a try than a certain no.
+    /// Selects the least busy key that is not paused. If all are paused, selects the one whose pause ends first,
+    /// because trying is better than a certain refusal.
     pub fn choose(&self, model: &str, now_ms: u64) -> Option<InUse> {
         let key = self.keys.iter().min_by_key(|key| {
             let running = key.running.load(Ordering::Relaxed);
@@ -91,7 +91,7 @@ impl Keys {
         Some(InUse { key: Arc::clone(key) })
     }
 
-    /// How each is used.
+    /// Returns the statistics of each key.
     pub fn standings(&self, now_ms: u64) -> impl Iterator<Item = Standing> {
         self.keys.iter().map(move |key| Standing {
             number: key.number,
@@ -132,23 +132,23 @@ impl Key {
 }
 
 impl InUse {
-    /// The key itself, for the one place that sends it.
+    /// Returns the secret. Use it only to send the request.
     pub fn expose(&self) -> &str {
         self.key.secret.expose()
     }
 
-    /// Its number, for people.
+    /// The key's number, which identifies it to operators.
     pub fn number(&self) -> u32 {
         self.key.number
     }
 
-    /// It reached its rate limit for one model, and still serves the others.
+    /// Pauses the key for one model after a rate limit. Other models are unaffected.
     pub fn rate_limited(&self, model: &str, now_ms: u64, pause_ms: u64) {
         self.key.turned_away.fetch_add(1, Ordering::Relaxed);
         self.key.rate_limits.entry(model, now_ms).rest(now_ms, pause_ms);
     }
 
-    /// The provider does not want it for a while.
+    /// Pauses the key for all models after the provider rejected it.
     pub fn turned_away(&self, now_ms: u64, pause_ms: u64) {
         self.key.turned_away.fetch_add(1, Ordering::Relaxed);
         let until_ms = now_ms + pause_ms.min(LONGEST_REST_MS);

@@ -1,35 +1,35 @@
-//! Connections of one worker to one kind of upstream. HTTP/2 carries many answers over one connection, but no upstream takes
-//! any number of them, and a request too many would wait there until an answer ends: it takes another lane, which has a connection
-//! of its own.
+//! Spreads one worker's requests over several HTTP clients (shards). Upstreams limit concurrent HTTP/2 streams per
+//! connection, and an extra request would wait for a response to end. It uses another shard instead, which has its own
+//! connection.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use super::HttpClient;
 
-/// Answers at once that every upstream allows on one connection (RFC 9113, section 6.5.2).
+/// Concurrent streams that every upstream should allow on one connection (RFC 9113, section 6.5.2).
 const MOST_STREAMS: usize = 100;
-/// Past this many connections they share what there is.
+/// When all shards are full, the least busy one is used.
 const MOST_LANES: usize = 16;
 
-/// The lanes; with HTTP/1.1 alone there is one, since it has a connection for each request anyway.
+/// A set of HTTP clients. HTTP/1.1 needs only one, because it uses a connection per request.
 pub(crate) struct Lanes {
     lanes: Vec<Lane>,
 }
 
-/// One lane. A clone of it counts as one request.
+/// One HTTP client and its number of in-flight requests.
 struct Lane {
     client: HttpClient,
     running: Arc<AtomicUsize>,
 }
 
-/// A request's place on a lane, until its answer has ended.
+/// Counts a request against a connection's stream limit. Hold it until the response body ends.
 pub struct Place {
     running: Arc<AtomicUsize>,
 }
 
 impl Lanes {
-    /// Whether HTTP/2 `may` be spoken decides how many there are.
+    /// Creates several shards if HTTP/2 is possible, and otherwise one.
     pub(super) fn new(h2: MayH2, build: impl Fn() -> HttpClient) -> Self {
         let count = match h2 {
             MayH2::Yes => MOST_LANES,
@@ -39,17 +39,17 @@ impl Lanes {
         Self { lanes: (0..count).map(|_| lane()).collect() }
     }
 
-    /// The first lane with room, else the one with the fewest requests.
+    /// Returns the first shard with capacity, or else the least busy one.
     pub(crate) fn take(&self) -> (&HttpClient, Place) {
         let running = |lane: &&Lane| lane.running.load(Ordering::Relaxed);
         let free = self.lanes.iter().find(|lane| running(lane) < MOST_STREAMS);
-        let lane = free.or_else(|| self.lanes.iter().min_by_key(running)).expect("there is always a lane");
+        let lane = free.or_else(|| self.lanes.iter().min_by_key(running)).expect("there is at least one shard");
         lane.running.fetch_add(1, Ordering::Relaxed);
         (&lane.client, Place { running: Arc::clone(&lane.running) })
     }
 }
 
-/// Whether an upstream may turn out to speak HTTP/2.
+/// Whether an upstream may use HTTP/2.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum MayH2 {
     Yes,

@@ -1,22 +1,22 @@
-//! What was learned of an upstream by asking it: what it refuses of what the gateway adds, and whether it streams when it is
-//! asked to. Kept while its backend is there, whatever else of the configuration changes.
+//! Capabilities of an upstream, learned from its responses: which gateway-added request fields it rejects, and whether
+//! it supports streaming. They survive configuration changes for as long as the backend exists.
 
 use std::sync::atomic::{AtomicU8, Ordering};
 
 use tollgate_api::exchange::Additions;
 
-/// Whether answers come in pieces where a stream is asked for. Some imitators pass over the wish.
+/// Whether an upstream streams on request. Some compatible servers ignore the option.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Streams {
-    /// It was never asked to.
+    /// No stream has been requested yet.
     Unknown,
-    /// It streamed.
+    /// The upstream streamed its response.
     Yes,
-    /// It answered in one piece.
+    /// The upstream returned a non-streaming response.
     No,
 }
 
-/// See the file's purpose.
+/// The learned capabilities of one backend.
 #[derive(Debug, Default)]
 pub struct Learned {
     streams: AtomicU8,
@@ -37,7 +37,7 @@ impl Learned {
         }
     }
 
-    /// It was asked for a stream, and this is what it did.
+    /// Records whether the upstream streamed in response to a streaming request.
     pub fn asked_to_stream(&self, did: bool) {
         let known = if did { 1 } else { 2 };
         if self.streams.load(Ordering::Relaxed) != known {
@@ -45,7 +45,7 @@ impl Learned {
         }
     }
 
-    /// What it is not asked with any more.
+    /// The additions that the upstream has rejected, which are no longer sent.
     pub fn refuses(&self) -> Additions {
         let bits = self.refuses.load(Ordering::Relaxed);
         let has = |bit: u8| bits & bit != 0;

@@ -1,5 +1,5 @@
-//! Upstreams: the live side of the snapshot's backends. Pools, breakers and credentials; they outlive a change of
-//! configuration, so that an edit costs nobody a connection.
+//! Runtime state of the configured backends: connection pools, circuit breakers and credentials. This state survives
+//! configuration changes, so a reload does not drop connections.
 //!
 //! ```text
 //! snapshot.backends ── resolve ──▶ Upstream { endpoints: [ Endpoint { base, client, breaker } ] }
@@ -57,23 +57,24 @@ use tollgate_runtime::workers;
 
 /// How long an idle connection is kept for the next request; below what common load balancers allow (60 s).
 const IDLE_TIMEOUT: Duration = Duration::from_secs(50);
-/// Idle connections kept to one address; more are closed when their answer ends.
+/// Max idle connections per address. Others are closed when their response ends.
 const MOST_IDLE: usize = 1_024;
 
-/// An HTTP/2 connection with answers on it is asked for a sign of life after so much silence, and given up without one.
+/// An active HTTP/2 connection is pinged after this much inactivity, and closed if the ping times out.
 const PING_AFTER: Duration = Duration::from_secs(30);
 const PING_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// After so long a server may have been replaced by a newer one, and is asked for all of OpenAI's API again.
+/// How long a backend is treated as chat-only. The full OpenAI API is then tried again, in case the server was
+/// upgraded.
 const CHAT_ONLY_MS: u64 = 10 * 60 * 1_000;
 
 /// A pool of connections to one address.
 pub type HttpClient = Client<Connector, UpstreamBody>;
 
-/// One pool a worker, so that a connection stays on the thread of the requests that use it.
+/// One client per worker, so that a connection stays on the thread of the requests that use it.
 type PerWorker = Arc<[Lanes]>;
 
-/// All transports and breakers of this node, by what they reach.
+/// The connection pools, circuit breakers and credentials of all backends on this node.
 pub struct Upstreams {
     workers: usize,
     transports: Mutex<HashMap<Reach, PerWorker>>,
@@ -82,29 +83,29 @@ pub struct Upstreams {
     learned: Mutex<HashMap<ResourceName, Arc<Learned>>>,
     pools: Pools,
     here: Locality,
-    /// Where tokens are kept.
+    /// Runs background credential refreshes.
     runtime: Handle,
 }
 
-/// Tells how many nodes serve.
+/// Returns the number of serving nodes.
 pub type Nodes = Arc<dyn Fn() -> u64 + Send + Sync>;
 
-/// Breakers by backend and address, as other nodes know them, too.
+/// Circuit breakers, keyed by backend name and address. The keys are the same on all nodes.
 pub type Breakers = Arc<Mutex<HashMap<String, Arc<Breaker>>>>;
 
-/// One backend, ready to be called.
+/// The runtime state of one backend.
 pub struct Upstream {
     endpoints: Vec<Endpoint>,
-    /// Knows which of them is the best for a request, where that is not the next one.
+    /// Set if endpoints are selected by load or by an endpoint picker instead of round robin.
     pool: Option<Pooled>,
     turn: AtomicUsize,
-    /// How addresses are called that only its picker knows.
+    /// The transport for addresses that the endpoint picker returns but this node does not know.
     elsewhere: Option<(Scheme, PerWorker)>,
-    /// What it is shown.
+    /// The credentials for this backend.
     pub proof: Proof,
-    /// What its answers taught.
+    /// The capabilities learned from its responses.
     pub learned: Arc<Learned>,
-    /// Until then it is taken to have no more of OpenAI's API than chat completions.
+    /// Until this time, the backend is assumed to support only the chat completions part of the OpenAI API.
     chat_only_until_ms: AtomicU64,
 }
 
@@ -115,21 +116,21 @@ pub struct Endpoint {
     authority: Authority,
     clients: PerWorker,
     distance: Distance,
-    /// Its health.
+    /// The endpoint's circuit breaker.
     pub breaker: Arc<Breaker>,
 }
 
-/// Why a backend of the snapshot cannot be called.
+/// A configured backend that cannot be used.
 #[derive(Debug)]
 pub struct Unusable {
-    /// Which one.
+    /// The backend's name.
     pub backend: ResourceName,
-    /// For the operator.
+    /// The cause, for operators.
     pub reason: String,
 }
 
 impl Upstreams {
-    /// For a node with so many workers that stands `here`. What goes on beside requests runs on `runtime`.
+    /// Creates an empty set for a node at `locality`. Background tasks run on `runtime`.
     pub fn new(workers: usize, runtime: Handle, here: Locality, nodes: Nodes) -> Self {
         Self {
             workers,
@@ -143,12 +144,12 @@ impl Upstreams {
         }
     }
 
-    /// All breakers that there are, now and later.
+    /// Returns a shared handle to all current and future circuit breakers.
     pub fn breakers(&self) -> Breakers {
         Arc::clone(&self.breakers)
     }
 
-    /// Resolves every backend of a snapshot. What is no longer reached is dropped; its running requests go on.
+    /// Resolves every backend of a snapshot. Unused state is dropped, and requests in flight continue.
     pub fn resolve(&self, snapshot: &Snapshot) -> (HashMap<ResourceName, Arc<Upstream>>, Vec<Unusable>) {
         let mut transports = self.transports.lock().unwrap_or_else(PoisonError::into_inner);
         let mut breakers = self.breakers.lock().unwrap_or_else(PoisonError::into_inner);
@@ -212,7 +213,7 @@ fn resolve(
         Picking::Asked(_) => Some((scheme.clone(), transport(Reach::to_host(backend))?)),
         Picking::InTurn | Picking::ByLoad => None,
     };
-    // Pickers name addresses with their ports.
+    // Endpoint pickers always include the port, so the default port is omitted only for round robin.
     let is_plain = backend.picking == Picking::InTurn && backend.tls.is_some();
     for endpoint in &backend.endpoints {
         let clients = transport(Reach::of(backend, endpoint))?;
@@ -254,7 +255,7 @@ fn clients(reach: &Reach, count: usize) -> Result<PerWorker, String> {
     Ok((0..count.max(1)).map(|_| Lanes::new(reach.may_h2(), build)).collect())
 }
 
-/// What stands in `Host` and `:authority`: not the port that is `usual`, as no client says that one.
+/// The value of `Host` and `:authority`. Omits `default_port`, as other clients do.
 fn authority(endpoint: &crds::Endpoint, usual: Option<u16>) -> Result<Authority, String> {
     let text = match endpoint {
         crds::Endpoint::Host { host, port } if Some(*port) == usual => {
@@ -268,16 +269,16 @@ fn authority(endpoint: &crds::Endpoint, usual: Option<u16>) -> Result<Authority,
         crds::Endpoint::Host { host, port } => format!("{host}:{port}"),
         crds::Endpoint::Unix { .. } => "localhost".to_owned(),
     };
-    Authority::try_from(text.as_str()).map_err(|error| format!("address {text}: {error}"))
+    Authority::try_from(text.as_str()).map_err(|error| format!("invalid address {text}: {error}"))
 }
 
 impl Upstream {
-    /// Whether who picks an endpoint looks at the request.
+    /// Whether endpoint selection depends on the request.
     pub fn is_pool(&self) -> bool {
         self.pool.is_some()
     }
 
-    /// The endpoint whose turn it is among the healthy ones, else among those that others doubt; none if all are broken.
+    /// Returns the next healthy endpoint, or else a suspect one. Returns `None` if all are open or paused.
     fn healthy(&self, model: &str, now_ms: u64) -> Option<&Endpoint> {
         let mut doubted = None;
         let sure = self.in_turn().find(|endpoint| match endpoint.breaker.check_model(model, now_ms) {
@@ -292,13 +293,13 @@ impl Upstream {
         sure.or(doubted)
     }
 
-    /// One endpoint: that of this address as long as there is one, else whose turn it is.
+    /// Returns the endpoint at `address` if it still exists, and otherwise the next one in round-robin order.
     pub fn one(&self, address: Option<&str>, now_ms: u64) -> Option<&Endpoint> {
         let known = address.and_then(|address| self.endpoints.iter().find(|one| one.authority == address));
         known.or_else(|| self.healthy("", now_ms)).or_else(|| self.any())
     }
 
-    /// The endpoint at an address that its picker names: it may know of one before this node does.
+    /// Returns the endpoint at an address from the endpoint picker, which may know of a new pod before this node does.
     fn at(&self, address: &str) -> Option<Cow<'_, Endpoint>> {
         if let Some(known) = self.endpoints.iter().find(|known| known.authority == address) {
             return Some(Cow::Borrowed(known));
@@ -314,15 +315,16 @@ impl Upstream {
         }))
     }
 
-    /// How far its nearest endpoint is.
+    /// The distance to the nearest endpoint.
     pub fn distance(&self) -> Distance {
         self.endpoints.iter().map(|endpoint| endpoint.distance).min().unwrap_or_default()
     }
 
-    /// The best that any of its endpoints is for `model`, without taking a probe. An empty name stands for the backend itself.
+    /// The best readiness of any endpoint for `model`. Does not claim a probe. An empty `model` checks the backend
+    /// itself.
     pub fn readiness(&self, model: &str, now_ms: u64) -> Readiness {
         if self.endpoints.is_empty() && self.elsewhere.is_some() {
-            return Readiness::Ready; // Its picker knows.
+            return Readiness::Ready; // The endpoint picker decides.
         }
         let each = self.endpoints.iter().map(|endpoint| match endpoint.breaker.check_model(model, now_ms) {
             Health::Closed | Health::HalfOpen => Readiness::Ready,
@@ -335,23 +337,23 @@ impl Upstream {
         if rests { best.max(Readiness::Resting) } else { best }
     }
 
-    /// The endpoint whose turn it is, whatever its health: better a try than a certain no.
+    /// Returns the next endpoint regardless of health, because trying is better than a certain refusal.
     fn any(&self) -> Option<&Endpoint> {
         self.in_turn().next()
     }
 
-    /// How much of OpenAI's API it has, as far as is known.
+    /// How much of the OpenAI API the backend is known to support.
     pub fn has(&self, now_ms: u64) -> Has {
         let chat_only = self.chat_only_until_ms.load(Ordering::Relaxed) > now_ms;
         if chat_only { Has::ChatOnly } else { Has::Responses }
     }
 
-    /// It did not know what it was asked, and answered when it was asked as a chat.
+    /// Records that the backend rejected a request but accepted it as a chat completion.
     pub fn has_chat_only(&self, now_ms: u64) {
         self.chat_only_until_ms.store(now_ms + CHAT_ONLY_MS, Ordering::Relaxed);
     }
 
-    /// The nearest first, and in turn among those that are as near.
+    /// Iterates over the endpoints, nearest first, and in round-robin order at equal distance.
     fn in_turn(&self) -> impl Iterator<Item = &Endpoint> {
         let turn = if self.endpoints.len() > 1 { self.turn.fetch_add(1, Ordering::Relaxed) } else { 0 };
         [Distance::Zone, Distance::Region, Distance::Far].into_iter().flat_map(move |distance| {
@@ -363,19 +365,19 @@ impl Upstream {
 }
 
 impl Endpoint {
-    /// Host and port, as its requests name them.
+    /// The host and port, as sent in requests.
     pub fn address(&self) -> &str {
         self.authority.as_str()
     }
 
-    /// This worker's pool, and a place in it until the answer has ended.
+    /// Returns this worker's HTTP client and a stream permit. Hold the permit until the response body ends.
     pub fn client(&self) -> (&HttpClient, Place) {
         self.clients[workers::index().min(self.clients.len() - 1)].take()
     }
 
     /// The URI of `path` (with its query) at this endpoint.
     pub fn uri(&self, path: &str) -> Result<Uri, String> {
-        let path = PathAndQuery::try_from(path).map_err(|error| format!("path {path}: {error}"))?;
+        let path = PathAndQuery::try_from(path).map_err(|error| format!("invalid path {path}: {error}"))?;
         let mut parts = http::uri::Parts::default();
         parts.scheme = Some(self.scheme.clone());
         parts.authority = Some(self.authority.clone());

@@ -1,8 +1,8 @@
-//! The token with which a client of an OpenID provider shows others who it is: by the client credentials grant (RFC 6749,
-//! section 4.4), where the provider says (OpenID Connect Discovery 1.0).
+//! Obtains a token from an OpenID provider with the client credentials grant (RFC 6749, section 4.4). The token
+//! endpoint is configured or discovered (OpenID Connect Discovery 1.0).
 //!
-//! Providers differ in where they want the client's secret. What they say of it is followed; else it goes in the header, which
-//! all have to take (RFC 6749, section 2.3.1), and who refuses that gets it in the form.
+//! The client secret is sent by the method that the provider advertises. Otherwise it is sent in the `Authorization`
+//! header, which all providers must support (RFC 6749, section 2.3.1), and in the form body if that is rejected.
 
 use std::time::Duration;
 
@@ -17,10 +17,10 @@ use tollgate_crds::{Egress, OidcClient, Sensitive};
 use super::ask::{ask, form};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// Below an issuer, what it says of itself.
+/// Path of the discovery document, relative to the issuer URL.
 const DISCOVERY: &str = ".well-known/openid-configuration";
 
-/// What a provider says of itself, as far as it is used.
+/// The fields of the discovery document that are used.
 #[derive(Deserialize)]
 struct Provider {
     issuer: String,
@@ -28,26 +28,26 @@ struct Provider {
     token_endpoint_auth_methods_supported: Option<Vec<String>>,
 }
 
-/// A provider's answer.
+/// The token endpoint's response.
 #[derive(Deserialize)]
 struct Granted {
     access_token: String,
 }
 
-/// Where a client's secret stands.
+/// Where the client secret is sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Place {
     Header,
     Form,
 }
 
-/// A token of the client. It is for one exchange, and not kept.
+/// Obtains a token for the client. It is used for one exchange and not cached.
 pub(super) async fn token(client: &OidcClient, way: &Egress) -> Result<String, String> {
     let (endpoint, places) = match &client.token_endpoint {
         Some(endpoint) => (endpoint.clone(), &BOTH[..]),
         None => discover(&client.issuer, way).await?,
     };
-    let (last, before) = places.split_last().expect("there is always a place");
+    let (last, before) = places.split_last().expect("there is at least one method");
     for place in before {
         match ask(question(client, &endpoint, *place)?, TIMEOUT, way).await {
             Ok(answer) => return read(&endpoint, &answer),
@@ -63,13 +63,13 @@ const BOTH: [Place; 2] = [Place::Header, Place::Form];
 async fn discover(issuer: &str, way: &Egress) -> Result<(String, &'static [Place]), String> {
     let url = format!("{}/{DISCOVERY}", issuer.trim_end_matches('/'));
     let request = Request::get(&url).header(header::ACCEPT, "application/json").body(Full::new(Bytes::new()));
-    let request = request.map_err(|error| format!("{url} can't be asked: {error}"))?;
+    let request = request.map_err(|error| format!("cannot build a request for {url}: {error}"))?;
     let answer = ask(request, TIMEOUT, way).await?;
     let provider: Provider = serde_json::from_str(&answer)
-        .map_err(|_| format!("{url} answered something else than issuer and token_endpoint"))?;
-    // Whoever else answers there must not get the secret (section 4.3).
+        .map_err(|_| format!("{url} returned a response without issuer and token_endpoint"))?;
+    // Never send the secret to a different issuer (OpenID Connect Discovery, section 4.3).
     if provider.issuer.trim_end_matches('/') != issuer.trim_end_matches('/') {
-        return Err(format!("{url} is of another issuer: {}", provider.issuer));
+        return Err(format!("{url} names a different issuer: {}", provider.issuer));
     }
     let methods = provider.token_endpoint_auth_methods_supported;
     let takes = |name: &str| methods.iter().flatten().any(|method| method == name);
@@ -100,18 +100,18 @@ fn question(client: &OidcClient, endpoint: &str, place: Place) -> Result<Request
     }
 }
 
-/// A client's name and secret as a header has them (RFC 6749, section 2.3.1).
+/// Encodes a client ID and secret for HTTP Basic authentication (RFC 6749, section 2.3.1).
 pub(super) fn basic(id: &str, secret: &Sensitive) -> Result<HeaderValue, String> {
     let encoded = |text: &str| form_urlencoded::byte_serialize(text.as_bytes()).collect::<String>();
     let pair = format!("{}:{}", encoded(id), encoded(secret.expose()));
     let value = HeaderValue::try_from(format!("Basic {}", BASE64_STANDARD.encode(pair)));
-    let mut value = value.map_err(|_| "the client's secret can't stand in a header".to_owned())?;
+    let mut value = value.map_err(|_| "the client secret is not valid in a header".to_owned())?;
     value.set_sensitive(true);
     Ok(value)
 }
 
 fn read(endpoint: &str, answer: &str) -> Result<String, String> {
     let granted: Granted = serde_json::from_str(answer)
-        .map_err(|_| format!("{endpoint} answered something else than an access_token"))?;
+        .map_err(|_| format!("{endpoint} returned a response without access_token"))?;
     Ok(granted.access_token)
 }

@@ -41,7 +41,7 @@ impl PerModel {
         Arc::clone(breakers.entry(model.to_owned()).or_default())
     }
 
-    /// The model responded. A `Retry-After` that another request received still holds.
+    /// Records a success. A `Retry-After` that another request received still applies.
     pub fn succeeded(&self, model: &str, now_ms: u64) {
         let Some(breaker) = self.get(model) else { return };
         breaker.succeeded();

@@ -1,5 +1,5 @@
-//! What upstreams are shown: API keys, tokens and keys that are lent. Whatever a new configuration still needs goes on with
-//! what it has, so that an edit costs nobody a token.
+//! The credentials of all backends: API keys, access tokens and AWS keys. A new configuration reuses the credentials
+//! that it still needs, so a reload does not discard tokens.
 
 use std::sync::Arc;
 
@@ -11,29 +11,29 @@ use super::aws::{Keyring, Signer};
 use super::keys::Keys;
 use super::tokens::{self, Account, Tokens};
 
-/// Those of all backends.
+/// The credential sources of all backends.
 #[derive(Default)]
 pub(super) struct Proofs {
-    /// Whose tokens are kept, and by which way they are had.
+    /// Access tokens, by account and egress.
     tokens: Vec<((Account, Egress), Arc<Tokens>)>,
-    /// Keys of Amazon's, by where they come from.
+    /// AWS keys, by source and egress.
     keyrings: HashMap<(Aws, Egress), Arc<Keyring>>,
     keys: HashMap<ResourceName, Arc<Keys>>,
 }
 
-/// Those of one backend; at most one of them is there.
+/// The credentials of one backend. At most one field is set.
 #[derive(Default)]
 pub struct Proof {
-    /// Signs its requests, where Amazon wants that.
+    /// Signs requests to AWS.
     pub signer: Option<Signer>,
-    /// Of the account that it is called as, at Google Cloud or Azure.
+    /// Access tokens for Google Cloud or Azure.
     pub tokens: Option<Arc<Tokens>>,
-    /// Those that take turns.
+    /// API keys, used in rotation.
     pub keys: Option<Arc<Keys>>,
 }
 
 impl Proofs {
-    /// What a backend is shown. What there was `before` is used again.
+    /// Returns a backend's credentials, reusing sources from `previous`.
     pub(super) fn of(&mut self, backend: &Backend, before: &Self, runtime: &Handle) -> Result<Proof, String> {
         let tokens = account(backend).map(|account| self.tokens(&account, before, runtime));
         let signer = backend.aws.as_ref().map(|aws| {
@@ -70,14 +70,14 @@ impl Proofs {
     }
 }
 
-/// Who it is called as, if it is by tokens.
+/// The backend's account, if it authenticates with access tokens.
 fn account(backend: &Backend) -> Option<(Account, Egress)> {
     let google = backend.google.as_ref().map(|google| Account::Google(google.account.clone()));
     let account = google.or_else(|| backend.azure.clone().map(Account::Azure))?;
     Some((account, way(backend)))
 }
 
-/// By which way its credentials are had: its own, if it has one.
+/// The egress for fetching credentials: the backend's proxy if it has one, and otherwise the environment's.
 fn way(backend: &Backend) -> Egress {
     match &backend.egress {
         Egress::Straight => Egress::Surroundings,

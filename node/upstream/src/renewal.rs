@@ -1,13 +1,13 @@
-//! What is lent for a while (access tokens, keys of Amazon's) is always at hand: the next one is had in the background well
-//! before the end, by one at a time, and none is used after it.
+//! Keeps a temporary credential (an access token or AWS keys) available. One background task refreshes it well before
+//! it expires. An expired credential is never used.
 //!
 //! ```text
-//! obtained ──────────── renewed from here on ──── not used from here on ─ end
-//!           used             used still               all wait for the next
+//! obtained ──────────── refresh starts ────────── no longer used ──────── expiry
+//!           in use           still in use          requests wait for a new one
 //! ```
 //!
-//! Where that fails it is tried again and again, with pauses that grow, and what there is serves until its end. Who finds
-//! nothing that is valid waits a while for the keeper, and goes on to another backend then.
+//! A failed refresh is retried with exponential backoff, and the old credential is used until it expires. A request
+//! that finds no valid credential waits for a limited time and then fails over to another backend.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -20,51 +20,51 @@ use tokio::time::{sleep, sleep_until, timeout};
 
 use tollgate_runtime::clock;
 
-/// The next one is had this long before the old one ends, or at half of its life if that is short.
+/// A credential is refreshed this long before it expires, or at half its lifetime if that is later.
 const AHEAD: Duration = Duration::from_mins(5);
-/// Not used in the last moments of its life: it has to be valid still when it arrives.
+/// A credential is not used this close to expiry, because it must still be valid when it reaches the upstream.
 const LEEWAY: Duration = Duration::from_secs(10);
-/// What has no end may have been replaced where it comes from: so often that is looked up.
+/// Refresh interval for credentials that do not expire, which may still be rotated at their source.
 const ENDLESS: Duration = Duration::from_mins(15);
-/// One try to obtain it may take this long, with all the questions that it takes.
+/// Timeout of one attempt to obtain a credential, including all its HTTP requests.
 const LONGEST_TRY: Duration = Duration::from_secs(30);
-/// How long a request waits for one.
+/// How long a request waits for a valid credential.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// Between tries that fail; doubled each time.
+/// The delay after a failed attempt. It doubles after each further failure.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(500);
 const LONGEST_PAUSE: Duration = Duration::from_secs(15);
-/// However many upstreams refuse what is valid, another one is not had sooner after the last.
+/// Minimum time between refreshes that are triggered by upstreams rejecting an unexpired credential.
 const DOUBT_PAUSE: Duration = Duration::from_mins(1);
 
-/// What was obtained, and for how long it is good; None: for ever.
+/// A credential and its lifetime. `None` means that it does not expire.
 pub struct Lent<T> {
     pub value: T,
     pub life: Option<Duration>,
 }
 
-/// Keeps a value at hand. Dropped, its keeper ends.
+/// A credential that is refreshed in the background. Dropping this stops the refresh task.
 pub struct Renewal<T> {
     held: watch::Receiver<Held<T>>,
     wanted: Arc<Notify>,
     keeper: AbortHandle,
 }
 
-/// What the keeper has.
+/// The state that the refresh task publishes.
 enum Held<T> {
-    /// The first one is on its way.
+    /// The first attempt has not finished.
     Nothing,
     Value(T, Option<Span>),
-    /// There was none that is valid when the last try failed, for this reason.
+    /// The last attempt failed for this reason, and there is no valid credential.
     Failure(String),
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Span {
-    /// When the next one should be had.
+    /// When to refresh the credential.
     renew: Instant,
-    /// Not used from then on.
+    /// When to stop using it.
     until: Instant,
-    /// The same by the clock on the wall, which goes on while a machine sleeps.
+    /// The same deadline in wall-clock time, which keeps advancing while the machine is suspended.
     until_unix_ms: u64,
 }
 
@@ -75,7 +75,7 @@ impl<T> Drop for Renewal<T> {
 }
 
 impl<T: Clone + PartialEq + Send + Sync + 'static> Renewal<T> {
-    /// Begins to keep what `obtain` gives. `name` is for the log.
+    /// Starts a task that refreshes the credential by calling `obtain`. `name` appears in logs.
     pub fn start<F>(name: String, runtime: &Handle, obtain: impl Fn() -> F + Send + Sync + 'static) -> Self
     where
         F: Future<Output = Result<Lent<T>, String>> + Send,
@@ -87,10 +87,10 @@ impl<T: Clone + PartialEq + Send + Sync + 'static> Renewal<T> {
         Self { held, wanted, keeper: keeper.abort_handle() }
     }
 
-    /// One that is valid now.
+    /// Returns a valid credential, waiting for one if necessary.
     pub async fn current(&self) -> Result<T, String> {
         let waited = timeout(PATIENCE, self.valid()).await;
-        waited.unwrap_or_else(|_| Err(format!("no valid one within {} s", PATIENCE.as_secs())))
+        waited.unwrap_or_else(|_| Err(format!("no valid credential within {} s", PATIENCE.as_secs())))
     }
 
     async fn valid(&self) -> Result<T, String> {
@@ -99,15 +99,15 @@ impl<T: Clone + PartialEq + Send + Sync + 'static> Renewal<T> {
             match &*held.borrow_and_update() {
                 Held::Value(value, span) if is_valid(*span) => return Ok(value.clone()),
                 Held::Failure(reason) => return Err(reason.clone()),
-                // The keeper is at it, or slept with the machine.
+                // A refresh is in progress, or is overdue because the machine was suspended.
                 Held::Value(..) => self.wanted.notify_one(),
                 Held::Nothing => {}
             }
-            held.changed().await.map_err(|_| "nobody keeps them any more".to_owned())?;
+            held.changed().await.map_err(|_| "the credential refresh task has stopped".to_owned())?;
         }
     }
 
-    /// An upstream refused `value`: it may have been withdrawn, so that another one is had.
+    /// Reports that an upstream rejected `value`. It may have been revoked, so this triggers an early refresh.
     pub fn doubt(&self, value: &T) {
         if matches!(&*self.held.borrow(), Held::Value(held, _) if held == value) {
             self.wanted.notify_one();
@@ -125,10 +125,10 @@ async fn keep<T, F>(
     let mut pause = SHORTEST_PAUSE;
     let mut told = String::new();
     loop {
-        // Its life is counted from before it began.
+        // Measure the lifetime from before the request, to be safe.
         let asked = Instant::now();
         let tried = timeout(LONGEST_TRY, obtain()).await;
-        let tried = tried.unwrap_or_else(|_| Err(format!("not had within {} s", LONGEST_TRY.as_secs())));
+        let tried = tried.unwrap_or_else(|_| Err(format!("timed out after {} s", LONGEST_TRY.as_secs())));
         match tried {
             Ok(Lent { value, life }) => {
                 (pause, told) = (SHORTEST_PAUSE, String::new());
@@ -143,9 +143,9 @@ async fn keep<T, F>(
             }
             Err(reason) => {
                 if reason == told {
-                    tracing::debug!(account = name, %reason, "still no new credential");
+                    tracing::debug!(account = name, %reason, "credential refresh failed again");
                 } else {
-                    tracing::warn!(account = name, %reason, "no new credential");
+                    tracing::warn!(account = name, %reason, "credential refresh failed");
                     told.clone_from(&reason);
                 }
                 tell.send_modify(|held| {

@@ -1,5 +1,5 @@
-//! The retry budget: second tries at the same backend may be a share of the requests of late, never a multiple, so that a
-//! struggling upstream is not finished off by its own clients. And how long an upstream asked to wait.
+//! The retry budget and `Retry-After` parsing. The budget limits retries at the same backend to a fraction of recent
+//! requests, so that retries cannot overwhelm a struggling upstream.
 
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
@@ -10,12 +10,12 @@ use http::HeaderMap;
 const EARNED_TENTHS: i64 = 2;
 /// Tenths that one retry costs.
 const COST_TENTHS: i64 = 10;
-/// What a node may retry before it earned anything, in tenths.
+/// The initial balance, in tenths.
 const START_TENTHS: i64 = 500;
-/// The most that can be saved up, in tenths: a burst of 200 retries.
+/// The max balance, in tenths: a burst of 200 retries.
 const MOST_TENTHS: i64 = 2_000;
 
-/// A token bucket that fills by requests, not by time.
+/// A token bucket that is refilled by requests, not by time.
 #[derive(Debug)]
 pub struct RetryBudget {
     tenths: AtomicI64,
@@ -28,14 +28,14 @@ impl Default for RetryBudget {
 }
 
 impl RetryBudget {
-    /// A request came in.
+    /// Adds the credit for one request.
     pub fn earn(&self) {
         if self.tenths.load(Ordering::Relaxed) < MOST_TENTHS {
             self.tenths.fetch_add(EARNED_TENTHS, Ordering::Relaxed);
         }
     }
 
-    /// Takes one retry, if there is one.
+    /// Spends one retry. Returns false if the budget is exhausted.
     pub fn spend(&self) -> bool {
         let spent = self.tenths.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |tenths| {
             (tenths >= COST_TENTHS).then_some(tenths - COST_TENTHS)
@@ -44,8 +44,8 @@ impl RetryBudget {
     }
 }
 
-/// The pause that an answer asks for: `retry-after-ms` (OpenAI), or `Retry-After` in seconds (RFC 9110, 10.2.3). A date
-/// is not read: no provider sends one, and it would make us trust its clock.
+/// Parses `retry-after-ms` (OpenAI), or `Retry-After` in seconds (RFC 9110, 10.2.3). The date form is ignored: no
+/// provider sends it, and it would depend on the provider's clock.
 pub fn pause_asked(headers: &HeaderMap) -> Option<Duration> {
     let number = |name: &str| headers.get(name)?.to_str().ok()?.trim().parse::<f64>().ok();
     let seconds = match number("retry-after-ms") {

@@ -1,4 +1,4 @@
-//! TLS to upstreams: rustls with ring, and what BackendTLSPolicy says about names and roots.
+//! TLS client configuration for upstreams: rustls with ring, using the names and root CAs from a BackendTLSPolicy.
 
 use std::sync::{Arc, OnceLock};
 
@@ -11,9 +11,9 @@ use rustls::{ClientConfig, Error, RootCertStore};
 use tollgate_crds::{Roots, UpstreamTls};
 use tollgate_runtime::certificates::{Shown, TrustServer, Verifier};
 
-/// A name for SNI and for checking the certificate.
+/// Parses a name for SNI and certificate verification.
 pub(crate) fn server_name(name: &str) -> Result<ServerName<'static>, String> {
-    ServerName::try_from(name.to_owned()).map_err(|error| format!("server name `{name}`: {error}"))
+    ServerName::try_from(name.to_owned()).map_err(|error| format!("invalid server name `{name}`: {error}"))
 }
 
 /// The configuration for one backend's policy.
@@ -23,7 +23,7 @@ pub(crate) fn client_config(settings: &UpstreamTls, only_h2: bool) -> Result<Cli
         .with_safe_default_protocol_versions()
         .map_err(|error| error.to_string())?;
     let verifier = Verifier::new(trust(settings, &provider)?, provider);
-    // "dangerous" because the verifier is ours: it narrows or, if told to, drops what webpki checks.
+    // rustls calls any custom verifier "dangerous". This one wraps webpki, and skips it only if configured to.
     let mut config = builder.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth();
     let (h1, h2) = (b"http/1.1".to_vec(), b"h2".to_vec());
     config.alpn_protocols = match (only_h2, settings.offers_h2) {
@@ -52,13 +52,13 @@ fn trust(settings: &UpstreamTls, provider: &Arc<CryptoProvider>) -> Result<Trust
 fn pem_roots(pem: &str) -> Result<RootCertStore, String> {
     let mut roots = RootCertStore::empty();
     for certificate in CertificateDer::pem_slice_iter(pem.as_bytes()) {
-        let certificate = certificate.map_err(|error| format!("CA certificate: {error}"))?;
-        roots.add(certificate).map_err(|error| format!("CA certificate: {error}"))?;
+        let certificate = certificate.map_err(|error| format!("invalid CA certificate: {error}"))?;
+        roots.add(certificate).map_err(|error| format!("invalid CA certificate: {error}"))?;
     }
     if roots.is_empty() { Err("no CA certificate in ca.crt".to_owned()) } else { Ok(roots) }
 }
 
-/// The machine's roots, read once. A machine without any (a bare container) gets Mozilla's list, built in.
+/// The system's root CAs, loaded once. If there are none, as in a minimal container, the built-in Mozilla list is used.
 fn system_roots() -> Arc<RootCertStore> {
     static ROOTS: OnceLock<Arc<RootCertStore>> = OnceLock::new();
     let roots = ROOTS.get_or_init(|| {
@@ -72,13 +72,13 @@ fn system_roots() -> Arc<RootCertStore> {
     Arc::clone(roots)
 }
 
-/// Whom a BackendTLSPolicy, or a Backend's own `tls`, trusts.
+/// The trust policy from a BackendTLSPolicy or a Backend's `tls` field.
 #[derive(Debug)]
 enum Trust {
-    /// Roots and name: one of `names` where the policy gives any (Gateway API, `subjectAltNames`), else the one that
-    /// was sent as SNI.
+    /// Verifies the chain and the name. The name must be one of `names` (Gateway API's `subjectAltNames`), or the SNI
+    /// name if `names` is empty.
     Certificate { webpki: Arc<WebPkiServerVerifier>, names: Vec<ServerName<'static>> },
-    /// The operator wrote `insecureSkipVerify: true`: signatures are still checked, names and roots not.
+    /// `insecureSkipVerify: true`. Handshake signatures are still verified, but the name and chain are not.
     Anybody,
 }
 

@@ -1,4 +1,4 @@
-//! Access tokens of Google Cloud and of Azure: whose they are, and how the next one is had. [`super::renewal`] keeps them.
+//! Obtains access tokens for Google Cloud and Azure. [`super::renewal`] refreshes them.
 //!
 //! ```text
 //! signed assertion, secret, or another provider's token ─▶ token endpoint ─▶ token ─▶ Authorization of requests
@@ -28,22 +28,22 @@ use assertion::Signer;
 use granted::Granted;
 pub use granted::Token;
 
-/// All that models at Vertex AI need.
+/// The OAuth scope that Vertex AI requires.
 const SCOPE: &str = "https://www.googleapis.com/auth/cloud-platform";
 
 /// The tokens of one account.
 pub type Tokens = Renewal<Token>;
 
-/// Who gets tokens.
+/// The identity for which tokens are obtained.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Account {
-    /// Google's.
+    /// A Google Cloud account.
     Google(GoogleAccount),
-    /// Microsoft Entra's.
+    /// A Microsoft Entra application.
     Azure(AzureApp),
 }
 
-/// The same, ready to ask.
+/// An [`Account`] prepared for token requests.
 enum Source {
     Key(Box<(ServiceAccount, Signer)>),
     Federated(Box<GoogleFederation>),
@@ -51,7 +51,7 @@ enum Source {
     Azure(AzureApp),
 }
 
-/// Begins to keep tokens of `account`; who gives them is reached by `way`.
+/// Starts refreshing tokens for `account`. Token endpoints are reached through `egress`.
 pub fn keep(account: Account, way: Egress, runtime: &Handle) -> Result<Tokens, String> {
     let (name, source) = match account {
         Account::Google(GoogleAccount::Key(account)) => {
@@ -62,7 +62,7 @@ pub fn keep(account: Account, way: Egress, runtime: &Handle) -> Result<Tokens, S
             let name = federation.service_account.as_ref().unwrap_or(&federation.audience).clone();
             (name, Source::Federated(federation))
         }
-        Account::Google(GoogleAccount::Surroundings) => ("Google's default".to_owned(), Source::Surroundings),
+        Account::Google(GoogleAccount::Surroundings) => ("Google default credentials".to_owned(), Source::Surroundings),
         Account::Azure(app) => (app.client_id.clone(), Source::Azure(app)),
     };
     let source = Arc::new((source, way));

@@ -1,6 +1,6 @@
-//! Which endpoint of a backend gets a request? The next one that is healthy; of a pool, whom its endpoint picker names, or the
-//! one that is the best by what this node knows. Asked when the request is as the upstream will read it, whatever its client
-//! speaks.
+//! Selects the endpoints of a backend for a request. A plain backend uses the next healthy endpoint. A pool uses the
+//! choice of its endpoint picker, or this node's load-based ranking. Selection runs after the request is translated to
+//! the upstream's dialect.
 
 use std::borrow::Cow;
 
@@ -23,45 +23,45 @@ pub struct Ways<'u> {
     seated: Seated,
 }
 
-/// What lasts as long as the answer: who keeps count of what runs where is told so when it is dropped.
+/// Counts a request as in flight, locally and at the endpoint picker. Hold it until the response ends.
 #[derive(Default)]
 pub struct Seated {
     seat: Option<Seat>,
     conversation: Option<Conversation>,
 }
 
-/// A request, which a picker may change.
+/// The request to send upstream. An endpoint picker may change its headers and body.
 pub struct Letter<'a> {
-    /// The model that it asks for; empty for plain HTTP.
+    /// The requested model, or an empty string for plain HTTP.
     pub model: &'a str,
-    /// GET, POST and so on.
+    /// The HTTP method.
     pub method: &'a http::Method,
-    /// With its query.
+    /// The path and query.
     pub path: &'a str,
-    /// Those that go upstream.
+    /// The headers to send upstream.
     pub headers: &'a mut HeaderMap,
-    /// What it says.
+    /// The body to send upstream.
     pub body: &'a mut Segments,
 }
 
-/// Why there is none.
+/// The reason no endpoint was selected.
 #[derive(Debug)]
 pub enum NoWay {
-    /// Its endpoint picker says no.
+    /// The endpoint picker rejected the request.
     Refused {
-        /// The picker's status.
+        /// The status that the picker returned.
         status: StatusCode,
-        /// What it wants the client to read.
+        /// The picker's response body for the client.
         body: Bytes,
     },
-    /// It has one that says nothing.
+    /// The endpoint picker did not return a usable response.
     Silent,
-    /// There is no endpoint.
+    /// The backend has no endpoints.
     NoneReady,
 }
 
 impl<'u> Ways<'u> {
-    /// Looks for them. `now_ms` is the breakers' time.
+    /// Selects the endpoints for a request. `now_ms` is on the circuit breakers' clock.
     pub async fn find(upstream: &'u Upstream, now_ms: u64, letter: Letter<'_>) -> Result<Self, NoWay> {
         let Some(pool) = &upstream.pool else {
             let next =
@@ -73,12 +73,12 @@ impl<'u> Ways<'u> {
         };
         let Letter { model, method, path, headers, body } = letter;
         let letter = Letter { model, method, path, headers: &mut *headers, body: &mut *body };
-        // Boxed: most requests ask nobody, and are as large as the largest that they may wait for.
+        // Boxed, so that this large future does not increase the size of the many requests that use no picker.
         match Box::pin(Self::by_picker(upstream, picker, now_ms, letter)).await {
             Ok(ways) => Ok(ways),
             Err(Unpicked::Refused { status, body }) => Err(NoWay::Refused { status, body }),
             Err(Unpicked::Silent(why)) => {
-                tracing::warn!(%why, "an endpoint picker does not pick");
+                tracing::warn!(%why, "the endpoint picker failed");
                 match when_silent {
                     WhenSilent::Pick => {
                         Self::by_load(upstream, pool, &Letter { model, method, path, headers, body }, now_ms)
@@ -107,7 +107,7 @@ impl<'u> Ways<'u> {
         let is_due =
             |at: &usize| health(*at) == Health::HalfOpen && all[*at].breaker.probe_model(model, now_ms);
         if let Some(due) = (0..all.len()).find(is_due) {
-            order.insert(0, due); // One request finds out whether it is well again; the others stand behind it.
+            order.insert(0, due); // Probe this endpoint first. The others are fallbacks.
         }
         if order.is_empty() {
             order = pool.best(body, |at| Some(all[at].distance));
@@ -125,7 +125,7 @@ impl<'u> Ways<'u> {
         letter: Letter<'_>,
     ) -> Result<Self, Unpicked> {
         let Letter { model, method, path, headers, body } = letter;
-        // It knows its pods better than this node does, but for those that fail here.
+        // The picker knows the pods best, so exclude only those whose breaker is open on this node.
         let is_usable = |endpoint: &&Endpoint| endpoint.breaker.check_model(model, now_ms) != Health::Open;
         let usable: Vec<&Endpoint> = upstream.endpoints.iter().filter(is_usable).collect();
         let some_fail = !usable.is_empty() && usable.len() < upstream.endpoints.len();
@@ -143,19 +143,19 @@ impl<'u> Ways<'u> {
         }
         let endpoints: SmallVec<_> = addresses.iter().filter_map(|address| upstream.at(address)).collect();
         if endpoints.is_empty() {
-            return Err(Unpicked::Silent(format!("it picked {}, which is no address", addresses.join(","))));
+            return Err(Unpicked::Silent(format!("the picker returned invalid address {}", addresses.join(","))));
         }
         let mut ways = Self::new(upstream, endpoints);
         ways.seated.conversation = Some(conversation);
         Ok(ways)
     }
 
-    /// How many are left when the next one was tried.
+    /// The number of endpoints that have not been tried.
     pub fn left(&self) -> usize {
         self.endpoints.len() - self.next
     }
 
-    /// The one that was tried last answers.
+    /// Reports that `endpoint` responded, and returns the guard to hold until the response ends.
     pub fn answered<B>(&mut self, by: &Endpoint, response: &Response<B>) -> Seated {
         if let Some(conversation) = &self.seated.conversation {
             conversation.served(by.authority.as_str(), response.status(), response.headers());
@@ -167,7 +167,7 @@ impl<'u> Ways<'u> {
 impl<'u> Iterator for Ways<'u> {
     type Item = Cow<'u, Endpoint>;
 
-    /// The next one, which is about to get the request.
+    /// Returns the next endpoint and counts the request as in flight there.
     fn next(&mut self) -> Option<Cow<'u, Endpoint>> {
         let endpoint = self.endpoints.get(self.next)?.clone();
         self.next += 1;

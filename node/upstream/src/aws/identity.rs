@@ -1,5 +1,5 @@
-//! Proof for others of who holds Amazon's keys: a question of Amazon's that only the holder can sign, and that whoever gets it
-//! may ask in its place. Google takes it for an identity (AIP-4117, "Determining the subject token in AWS").
+//! Proves an AWS identity to a third party with a signed `GetCallerIdentity` request, which the recipient sends to AWS.
+//! Google accepts it as a subject token (AIP-4117, "Determining the subject token in AWS").
 
 use http::Uri;
 use jiff::Timestamp;
@@ -13,10 +13,10 @@ use super::sigv4::{self, Scope, Signable};
 use super::surroundings::Surroundings;
 use super::{host, machine};
 
-/// Where a region's name belongs in an address.
+/// The placeholder for the region in a URL.
 const REGION: &str = "{region}";
 
-/// The question at `url` in which Amazon says who asks, signed with the keys that this node finds, for `audience` alone.
+/// Returns a serialized request for `url`, signed with this node's AWS credentials and bound to `audience`.
 pub async fn proof(url: &str, audience: &str, way: &Egress) -> Result<String, String> {
     let around = Surroundings::of_this_process("", way.clone());
     let named = ["AWS_REGION", "AWS_DEFAULT_REGION"].iter().find_map(|name| around.variable(name));
@@ -34,7 +34,7 @@ fn signed(
     (keys, region): (&AwsKeys, &str),
     at: Timestamp,
 ) -> Result<String, String> {
-    let uri: Uri = url.parse().map_err(|error| format!("{url} is no address: {error}"))?;
+    let uri: Uri = url.parse().map_err(|error| format!("invalid URL {url}: {error}"))?;
     let (host, date) = (host(&uri), sigv4::date(at));
     let mut headers = vec![("host", host.as_str()), ("x-amz-date", &date)];
     headers.extend(keys.session_token.as_ref().map(|token| ("x-amz-security-token", token.expose())));
@@ -44,7 +44,7 @@ fn signed(
         path: uri.path(),
         query: uri.query().unwrap_or_default(),
         headers: &headers,
-        body_hash: &sigv4::hex(digest(&SHA256, b"").as_ref()),
+        body_hash: &hex::encode(digest(&SHA256, b"")),
     };
     let authorization = sigv4::authorization(keys, &Scope { region, service: "sts", at }, &signable);
     headers.push(("authorization", &authorization));

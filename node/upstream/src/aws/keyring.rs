@@ -1,4 +1,4 @@
-//! The keys that sign one source's requests: given once and for all, or lent and renewed.
+//! The AWS keys of one credential source: either static, or temporary and refreshed in the background.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,21 +11,21 @@ use super::sts;
 use super::surroundings::{Found, Surroundings};
 use crate::renewal::{Lent, Renewal};
 
-/// One source of keys, shared by all backends that use it.
+/// One source of AWS keys, shared by all backends that use it.
 pub enum Keyring {
-    /// Keys that stand in the configuration.
+    /// Keys from the configuration.
     Given(Arc<AwsKeys>),
-    /// Keys that are lent for a time.
+    /// Keys that are refreshed periodically.
     Lent(Renewal<Arc<AwsKeys>>),
 }
 
 impl Keyring {
-    /// As the backend's policy says.
+    /// Creates the source that the backend's policy specifies.
     pub fn new(aws: &Aws, way: Egress, runtime: &Handle) -> Self {
         let around = Surroundings::of_this_process(&aws.region, way);
         Self::Lent(match &aws.source {
             AwsSource::Keys(keys) => return Self::Given(Arc::new(keys.clone())),
-            AwsSource::Surroundings => Renewal::start("Amazon's default".to_owned(), runtime, move || {
+            AwsSource::Surroundings => Renewal::start("AWS default chain".to_owned(), runtime, move || {
                 let around = around.clone();
                 async move { lent(around.find().await?) }
             }),
@@ -39,7 +39,7 @@ impl Keyring {
         })
     }
 
-    /// Keys that may be used now.
+    /// Returns keys that are currently valid.
     pub async fn keys(&self) -> Result<Arc<AwsKeys>, String> {
         match self {
             Self::Given(keys) => Ok(Arc::clone(keys)),
@@ -52,7 +52,7 @@ fn lent(found: Found) -> Result<Lent<Arc<AwsKeys>>, String> {
     let Found { keys, until_s } = found;
     let life = until_s.map(|until_s| Duration::from_secs(until_s.saturating_sub(clock::unix_ms() / 1_000)));
     if life.is_some_and(|life| life.is_zero()) {
-        return Err("the keys that were found have ended already".to_owned());
+        return Err("the AWS credentials have already expired".to_owned());
     }
     Ok(Lent { value: Arc::new(keys), life })
 }

@@ -1,4 +1,5 @@
-//! Keys of the role that a container or a machine runs under, from an endpoint that only it can reach.
+//! AWS role credentials from the container credential endpoint (ECS, EKS) or the EC2 instance metadata service
+//! (IMDSv2).
 
 use std::time::Duration;
 
@@ -12,20 +13,20 @@ use super::sts::seconds;
 use super::surroundings::{Found, Surroundings};
 use crate::ask::ask;
 
-/// They are next door: who does not answer soon is not there.
+/// These endpoints are local, so a slow response means that there is no endpoint.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Amazon's container agents, by ECS and by EKS.
+/// The container credential agents of ECS and EKS.
 const CONTAINER: &str = "http://169.254.170.2";
 const CONTAINER_HOSTS: [&str; 3] = ["169.254.170.2", "169.254.170.23", "[fd00:ec2::23]"];
 
-/// Amazon's machines.
+/// The EC2 instance metadata service.
 const MACHINE: &str = "http://169.254.169.254";
 
-/// Of the token that opens the machine's metadata; it is used at once.
+/// Lifetime of the IMDSv2 session token, which is used immediately.
 const TOKEN_SECONDS: &str = "60";
 
-/// Both endpoints answer so.
+/// The response format of both endpoints.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Answer {
@@ -35,7 +36,7 @@ struct Answer {
     expiration: Option<String>,
 }
 
-/// None: no container's endpoint is set up.
+/// Fetches the container's credentials. Returns `None` if no container endpoint is configured.
 pub(super) async fn of_the_container(around: &Surroundings) -> Option<Result<Found, String>> {
     let relative = around.variable("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI");
     let url = match relative {
@@ -46,15 +47,15 @@ pub(super) async fn of_the_container(around: &Surroundings) -> Option<Result<Fou
 }
 
 async fn ask_container(around: &Surroundings, url: &str) -> Result<Found, String> {
-    let uri: Uri = url.parse().map_err(|error| format!("{url} is no address for keys: {error}"))?;
-    // The token must not go to a stranger in the clear.
+    let uri: Uri = url.parse().map_err(|error| format!("invalid credentials URL {url}: {error}"))?;
+    // Never send the token unencrypted to a remote host.
     let host = uri.host().unwrap_or_default();
     let is_near = ["localhost", "[::1]"].contains(&host) || host.starts_with("127.");
     if uri.scheme_str() != Some("https") && !is_near && !CONTAINER_HOSTS.contains(&host) {
-        return Err(format!("{url} is neither https nor an address of this machine"));
+        return Err(format!("{url} must use https, loopback or a container agent address"));
     }
     let token = match around.variable("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE") {
-        // Read each time: it is replaced before it ends.
+        // Read on every use, because the token is rotated.
         Some(file) => Some(std::fs::read_to_string(&file).map_err(|error| format!("{file}: {error}"))?),
         None => around.variable("AWS_CONTAINER_AUTHORIZATION_TOKEN"),
     };
@@ -62,9 +63,9 @@ async fn ask_container(around: &Surroundings, url: &str) -> Result<Found, String
     read(&question(Method::GET, url, &headers).await?)
 }
 
-/// The machine's metadata, opened.
+/// An IMDSv2 session.
 struct Metadata {
-    /// Where it is, without a slash at the end.
+    /// The base URL, without a trailing slash.
     url: String,
     token: String,
 }
@@ -88,26 +89,26 @@ impl Metadata {
     }
 }
 
-/// The region that the machine stands in, if it is one of Amazon's.
+/// Returns the region of this EC2 instance.
 pub(super) async fn region(around: &Surroundings) -> Result<String, String> {
     let region = Metadata::open(around).await?.read("placement/region").await?;
     Ok(region.trim().to_owned())
 }
 
-/// Keys of the machine's role, if it is one of Amazon's.
+/// Fetches the credentials of this EC2 instance's role.
 pub(super) async fn of_the_machine(around: &Surroundings) -> Result<Found, String> {
     let metadata = Metadata::open(around).await?;
     let roles = "iam/security-credentials/";
     let role = metadata.read(roles).await?;
     let role = role.lines().next().unwrap_or_default().trim();
     if role.is_empty() {
-        return Err(format!("{NOWHERE}: the machine has no role"));
+        return Err(format!("{NOWHERE}: the instance has no IAM role"));
     }
     read(&metadata.read(&format!("{roles}{role}")).await?)
 }
 
 const NOWHERE: &str =
-    "no keys in the environment, in shared files, by a role, at a container's or the machine's endpoint";
+    "no AWS credentials in the environment, web identity, shared files, or container or instance metadata";
 
 async fn question(method: Method, url: &str, headers: &[(&str, &str)]) -> Result<String, String> {
     let mut request = Request::builder().method(method).uri(url);
@@ -115,14 +116,14 @@ async fn question(method: Method, url: &str, headers: &[(&str, &str)]) -> Result
         request = request.header(*name, *value);
     }
     let request = request.body(Full::new(Bytes::new()));
-    let request = request.map_err(|error| format!("{url} can't be asked: {error}"))?;
+    let request = request.map_err(|error| format!("cannot build a request for {url}: {error}"))?;
     Ok(ask(request, TIMEOUT, &Egress::Straight).await?)
 }
 
 fn read(json: &str) -> Result<Found, String> {
-    // What came is not told: it is secret.
+    // The error omits the response, which contains secrets.
     let answer: Answer =
-        serde_json::from_str(json).map_err(|_| "the endpoint for keys answered without any".to_owned())?;
+        serde_json::from_str(json).map_err(|_| "the credential endpoint returned no keys".to_owned())?;
     Ok(Found {
         keys: AwsKeys {
             access_key_id: answer.access_key_id,

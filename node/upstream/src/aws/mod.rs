@@ -1,4 +1,4 @@
-//! Amazon's way to prove who calls: every request is signed with keys, which are given or found and renewed.
+//! AWS authentication. Every request is signed with static or temporary keys.
 //!
 //! ```text
 //! backend.aws ─▶ Signer { region, Keyring } ─ keys ─ sign ─▶ host, x-amz-date, x-amz-security-token, authorization
@@ -22,7 +22,7 @@ use tollgate_crds::{Aws, AwsKeys, Sensitive};
 pub use keyring::Keyring;
 use sigv4::{Scope, Signable};
 
-/// The name in signatures where nothing else is said: Bedrock's.
+/// The default service name in signatures.
 const SERVICE: &str = "bedrock";
 
 const DATE: HeaderName = HeaderName::from_static("x-amz-date");
@@ -35,27 +35,27 @@ pub struct Signer {
     keyring: Arc<Keyring>,
 }
 
-/// A request that is ready but for its signature.
+/// A request that is ready to be signed.
 pub struct Unsigned<'a> {
-    /// GET, POST and so on.
+    /// The HTTP method.
     pub method: &'a Method,
-    /// Where it goes.
+    /// The request URI.
     pub uri: &'a Uri,
-    /// What it says.
+    /// The request body.
     pub body: &'a Segments,
-    /// When it is signed.
+    /// The signing time.
     pub at: Timestamp,
 }
 
 impl Signer {
-    /// With these keys, for the backend's region.
+    /// Creates a signer for the backend's region and service.
     pub fn new(aws: &Aws, keyring: Arc<Keyring>) -> Self {
         let service = aws.service.clone().unwrap_or_else(|| SERVICE.to_owned());
         Self { region: aws.region.clone(), service, keyring }
     }
 
-    /// Signs with the caller's own keys, if it brought some and may. What stands in `headers` of earlier signatures is
-    /// replaced. Gives the keys of the gateway's that signed; an error says for the operator why there are none.
+    /// Signs with `client_keys` if given, and otherwise with the gateway's keys. Replaces any earlier signature in
+    /// `headers`. Returns the gateway's keys if they were used. The error message is for operators.
     pub async fn sign(
         &self,
         unsigned: &Unsigned<'_>,
@@ -71,7 +71,7 @@ impl Signer {
         Ok(Some(keys))
     }
 
-    /// An upstream refused what these keys signed.
+    /// Reports that an upstream rejected these keys, which triggers an early refresh.
     pub fn doubt(&self, keys: &Arc<AwsKeys>) {
         match &*self.keyring {
             Keyring::Given(_) => {}
@@ -86,7 +86,7 @@ fn sign(
     headers: &mut HeaderMap,
 ) -> Result<(), String> {
     let Unsigned { method, uri, body, at } = *unsigned;
-    let unfit = |_| "its keys can't stand in a header".to_owned();
+    let unfit = |_| "the AWS keys are not valid in an HTTP header".to_owned();
     let host = host(uri);
     headers.insert(header::HOST, HeaderValue::try_from(&host).map_err(|error| error.to_string())?);
     let date = sigv4::date(at);
@@ -116,7 +116,7 @@ fn sensitive(text: &str) -> Result<HeaderValue, http::header::InvalidHeaderValue
     Ok(value)
 }
 
-/// What stands in `Host`: the port only where it is not the scheme's own.
+/// The `Host` header value. Omits the scheme's default port.
 fn host(uri: &Uri) -> String {
     let name = uri.host().unwrap_or_default();
     let usual = if uri.scheme_str() == Some("https") { 443 } else { 80 };
@@ -131,7 +131,7 @@ fn hash(body: &Segments) -> String {
     for part in body.parts() {
         context.update(part);
     }
-    sigv4::hex(context.finish().as_ref())
+    hex::encode(context.finish())
 }
 
 #[cfg(test)]

@@ -1,5 +1,4 @@
-//! Amazon's Signature Version 4, as its documentation "Create a signed AWS API request" describes it. It knows no clock:
-//! the time is given.
+//! AWS Signature Version 4, as described in "Create a signed AWS API request". The caller supplies the time.
 //!
 //! ```text
 //! request ─ canonical ─ SHA-256 ─┐
@@ -17,68 +16,64 @@ use tollgate_crds::AwsKeys;
 
 const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 
-/// What is encoded in a path that is encoded already: every service but S3 wants it twice.
+/// The characters to escape in a path. Every service except S3 requires the path to be encoded twice.
 const OUTSIDE_PATHS: &AsciiSet =
     &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'/');
 
-/// What a signature is good for.
+/// The credential scope of a signature.
 #[derive(Clone, Copy, Debug)]
 pub struct Scope<'a> {
-    /// Amazon's region.
+    /// The AWS region.
     pub region: &'a str,
-    /// The service's name in signatures.
+    /// The service's signing name.
     pub service: &'a str,
-    /// When the request is signed.
+    /// The signing time.
     pub at: Timestamp,
 }
 
-/// What is signed of a request.
+/// The parts of a request that are signed.
 #[derive(Clone, Copy, Debug)]
 pub struct Signable<'a> {
-    /// GET, POST and so on.
+    /// The HTTP method.
     pub method: &'a str,
-    /// As it is sent, without the query.
+    /// The path as sent, without the query.
     pub path: &'a str,
-    /// As it is sent; empty if there is none.
+    /// The query as sent, or an empty string.
     pub query: &'a str,
-    /// Names in small letters. `host` and `x-amz-date` must be among them.
+    /// Names must be lowercase and must include `host` and `x-amz-date`.
     pub headers: &'a [(&'a str, &'a str)],
     /// The body's SHA-256, in hexadecimal.
     pub body_hash: &'a str,
 }
 
-/// `x-amz-date`.
+/// Formats the value of the `x-amz-date` header.
 pub fn date(at: Timestamp) -> String {
     at.strftime("%Y%m%dT%H%M%SZ").to_string()
 }
 
-/// The value of `authorization`.
+/// Computes the value of the `authorization` header.
 pub fn authorization(keys: &AwsKeys, scope: &Scope<'_>, signable: &Signable<'_>) -> String {
     let date = date(scope.at);
     let day = &date[..8];
     let place = format!("{day}/{}/{}/aws4_request", scope.region, scope.service);
     let (canonical, signed) = canonical(signable);
-    let hash = hex(digest(&SHA256, canonical.as_bytes()).as_ref());
+    let hash = hex::encode(digest(&SHA256, canonical.as_bytes()));
     let text = format!("{ALGORITHM}\n{date}\n{place}\n{hash}");
 
     let secret = format!("AWS4{}", keys.secret_access_key.expose());
     let steps = [day, scope.region, scope.service, "aws4_request"];
     let key = steps.iter().fold(secret.into_bytes(), |key, step| mac(&key, step.as_bytes()));
-    let signature = hex(&mac(&key, text.as_bytes()));
+    let signature = hex::encode(mac(&key, text.as_bytes()));
     let id = &keys.access_key_id;
     format!("{ALGORITHM} Credential={id}/{place}, SignedHeaders={signed}, Signature={signature}")
 }
 
-/// Bytes in hexadecimal, as signatures have them.
+/// Encodes bytes as lowercase hexadecimal, as signatures require.
 pub fn hex(bytes: &[u8]) -> String {
-    let mut text = String::with_capacity(bytes.len() * 2);
-    for byte in bytes {
-        write!(text, "{byte:02x}").expect("a String takes everything");
-    }
-    text
+    hex::encode(bytes)
 }
 
-/// The request in the form that both sides hash, and the names of the headers in it.
+/// Returns the canonical request and the list of signed header names.
 fn canonical(signable: &Signable<'_>) -> (String, String) {
     let Signable { method, path, query, headers, body_hash } = *signable;
     let path = if path.is_empty() { "/" } else { path };
@@ -97,7 +92,7 @@ fn canonical(signable: &Signable<'_>) -> (String, String) {
     let mut lines = String::new();
     for (name, value) in headers {
         let value: Vec<&str> = value.split_ascii_whitespace().collect();
-        writeln!(lines, "{name}:{}", value.join(" ")).expect("a String takes everything");
+        writeln!(lines, "{name}:{}", value.join(" ")).expect("writing to a String cannot fail");
     }
     let query = query.join("&");
     (format!("{method}\n{path}\n{query}\n{lines}\n{signed}\n{body_hash}"), signed)

@@ -1,5 +1,5 @@
-//! A role taken by web identity: a token from a file, as Kubernetes' service accounts have it (IRSA), or an OpenID provider's
-//! own is exchanged at the security token service (`AssumeRoleWithWebIdentity`).
+//! Assumes an IAM role through AWS STS (`AssumeRoleWithWebIdentity`). The web identity token comes from a file, as with
+//! Kubernetes service accounts (IRSA), or from an OpenID provider.
 
 use std::time::Duration;
 
@@ -13,24 +13,24 @@ use crate::oidc;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How the session is called in Amazon's logs where nobody says.
+/// The default role session name, which appears in AWS logs.
 const SESSION: &str = "tollgate";
 
-/// None: nothing of the kind is set up.
+/// Assumes the role that the environment names. Returns `None` if web identity is not configured.
 pub(super) async fn by_web_identity(around: &Surroundings) -> Option<Result<Found, String>> {
     let file = around.variable("AWS_WEB_IDENTITY_TOKEN_FILE")?;
     let role = around.variable("AWS_ROLE_ARN")?;
     Some(exchange(around, &file, &role).await)
 }
 
-/// Keys of a role that trusts another provider's tokens.
+/// Assumes a role with a token from an OpenID provider.
 pub(super) async fn federated(around: &Surroundings, federation: &AwsFederation) -> Result<Found, String> {
     let token = oidc::token(&federation.client, around.way()).await?;
     assume(around, &federation.role_arn, &token).await
 }
 
 async fn exchange(around: &Surroundings, file: &str, role: &str) -> Result<Found, String> {
-    // Read each time: it is replaced before it ends.
+    // Read on every use, because the token is rotated.
     let token = std::fs::read_to_string(file).map_err(|error| format!("{file}: {error}"))?;
     assume(around, role, token.trim()).await
 }
@@ -59,11 +59,11 @@ fn endpoint(around: &Surroundings) -> String {
     })
 }
 
-/// Of the XML only four texts are wanted, which need no escapes.
+/// Parses the STS response. The four required elements contain no XML entities.
 fn read(xml: &str) -> Result<Found, String> {
     let text = |name: &str| {
         let found = element(xml, name).map(str::to_owned);
-        found.ok_or_else(|| format!("the security token service answered without {name}"))
+        found.ok_or_else(|| format!("the AWS STS response has no {name}"))
     };
     let expiration = text("Expiration")?;
     Ok(Found {
@@ -76,8 +76,8 @@ fn read(xml: &str) -> Result<Found, String> {
     })
 }
 
-/// Seconds since 1970 of a time as Amazon writes it.
+/// Parses an RFC 3339 timestamp into Unix seconds.
 pub(super) fn seconds(text: &str) -> Result<u64, String> {
-    let time: Timestamp = text.parse().map_err(|_| format!("keys that end at `{text}`, which is no time"))?;
+    let time: Timestamp = text.parse().map_err(|_| format!("invalid credential expiration `{text}`"))?;
     Ok(u64::try_from(time.as_second()).unwrap_or(0))
 }

@@ -1,7 +1,7 @@
-//! Keys that a node finds around it, in the order of Amazon's own libraries: environment, a role by web identity (IRSA),
-//! shared files, a container's endpoint (ECS, Pod Identity), the machine's metadata (IMDSv2).
+//! The default AWS credential chain, in the order of the AWS SDKs: environment variables, web identity (IRSA), shared
+//! files, the container endpoint (ECS, Pod Identity) and instance metadata (IMDSv2).
 //!
-//! The first place that is set up counts: if it fails, nobody else's keys are used in its stead.
+//! The first configured source is used. If it fails, the chain does not fall back to another identity.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use tollgate_crds::{AwsKeys, Egress, Sensitive, aws_keys};
 
 use super::{machine, sts};
 
-/// Keys, and when they end, in seconds since 1970.
+/// AWS keys and their expiration time in Unix seconds.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Found {
     pub(super) keys: AwsKeys,
@@ -19,7 +19,7 @@ pub(super) struct Found {
 
 type Variables = dyn Fn(&str) -> Option<String> + Send + Sync;
 
-/// Where keys are looked for.
+/// The environment in which credentials are looked up.
 #[derive(Clone)]
 pub(super) struct Surroundings {
     variables: Arc<Variables>,
@@ -28,7 +28,7 @@ pub(super) struct Surroundings {
 }
 
 impl Surroundings {
-    /// What this process sees; who is not next door is reached by `way`.
+    /// Uses this process's environment. Remote endpoints are reached through `egress`.
     pub(super) fn of_this_process(region: &str, way: Egress) -> Self {
         Self { way, ..Self::new(region, |name| std::env::var(name).ok()) }
     }
@@ -40,22 +40,22 @@ impl Surroundings {
         Self { variables: Arc::new(variables), region: region.to_owned(), way: Egress::Straight }
     }
 
-    /// A variable that says something.
+    /// Returns the trimmed value of a variable, unless it is unset or empty.
     pub(super) fn variable(&self, name: &str) -> Option<String> {
         (self.variables)(name).map(|value| value.trim().to_owned()).filter(|value| !value.is_empty())
     }
 
-    /// The way to Amazon's services.
+    /// How AWS services are reached.
     pub(super) fn way(&self) -> &Egress {
         &self.way
     }
 
-    /// The region that backends are in.
+    /// The backend's region.
     pub(super) fn region(&self) -> &str {
         &self.region
     }
 
-    /// The keys of the first place that is set up.
+    /// Returns the credentials of the first configured source.
     pub(super) async fn find(&self) -> Result<Found, String> {
         if let Some(keys) = self.in_the_environment()? {
             return Ok(Found { keys, until_s: None });
@@ -81,11 +81,11 @@ impl Surroundings {
                 secret_access_key: Sensitive::new(secret),
                 session_token: self.variable("AWS_SESSION_TOKEN").map(Sensitive::new),
             })),
-            [_, _] => Err("of AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY only one is set".to_owned()),
+            [_, _] => Err("AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY must both be set".to_owned()),
         }
     }
 
-    /// Keys that stand there as they are; profiles that point elsewhere are not followed.
+    /// Reads static keys only. Profiles that refer to another source are not supported.
     fn in_shared_files(&self) -> Result<Option<AwsKeys>, String> {
         let asked = self.variable("AWS_PROFILE");
         let profile = asked.as_deref().unwrap_or("default");
@@ -107,8 +107,8 @@ impl Surroundings {
         }
         match (asked, why) {
             (Some(_), Some(why)) => Err(why),
-            (Some(profile), None) => Err(format!("AWS_PROFILE is {profile}, and there is no file with it")),
-            // A file for other purposes does no harm.
+            (Some(profile), None) => Err(format!("AWS_PROFILE is {profile}, but no shared file is readable")),
+            // Without `AWS_PROFILE`, a file that has no usable default profile is not an error.
             (None, _) => Ok(None),
         }
     }

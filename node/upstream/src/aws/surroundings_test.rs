@@ -98,13 +98,13 @@ async fn environment_and_files() {
     #[rustfmt::skip]
     let cases: [Case<'_>; 8] = [
         (vec![id, secret, ("AWS_SESSION_TOKEN", "t"), files[0]],          Ok("A0")),  // before files
-        (vec![id],                                                        Err("only one is set")),
+        (vec![id],                                                        Err("must both be set")),
         (files.to_vec(),                                                  Ok("A1")),
         (vec![files[0], files[1], ("AWS_PROFILE", "work")],               Ok("A2")),  // the other file has its keys
         (vec![files[0], ("AWS_PROFILE", "work")],                         Err("aws_access_key_id")),
-        (vec![("AWS_PROFILE", "none"), ("HOME", "/nowhere")],             Err("no file")),
+        (vec![("AWS_PROFILE", "none"), ("HOME", "/nowhere")],             Err("no shared file")),
         (vec![("HOME", home)],                                            Ok("A1")),
-        (vec![("HOME", "/nowhere")],                                      Err("no keys")),
+        (vec![("HOME", "/nowhere")],                                      Err("no AWS credentials")),
     ];
     for (variables, expected) in cases {
         let found = around(&variables).find().await;
@@ -141,7 +141,7 @@ async fn a_role_by_web_identity() {
         refused.contains("403") && refused.contains("AccessDenied") && !refused.contains("ey.J"),
         "{refused}"
     );
-    assert!(around.find().await.unwrap_err().contains("without Expiration"));
+    assert!(around.find().await.unwrap_err().contains("has no Expiration"));
     let asked = served.join().unwrap();
     assert_eq!(
         asked[0],
@@ -161,7 +161,7 @@ async fn a_containers_endpoint() {
         ("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", &token),
     ]);
     assert_eq!(shown(&around.find().await.unwrap()), ("ASIA1", "s1", Some("t1"), Some(UNTIL_S)));
-    assert!(around.find().await.unwrap_err().contains("without any"));
+    assert!(around.find().await.unwrap_err().contains("returned no keys"));
     assert_eq!(served.join().unwrap()[0], "GET /v1/credentials HTTP/1.1 [pod-token] ");
 
     // The token would be read on the way.
@@ -169,7 +169,7 @@ async fn a_containers_endpoint() {
         ("AWS_CONTAINER_CREDENTIALS_FULL_URI", "http://keys.example/x"),
         ("AWS_CONTAINER_AUTHORIZATION_TOKEN", "t"),
     ]);
-    assert!(far.find().await.unwrap_err().contains("neither https"));
+    assert!(far.find().await.unwrap_err().contains("must use https"));
 }
 
 #[tokio::test]
@@ -184,7 +184,7 @@ async fn the_machines_metadata() {
     let around =
         around(&[("AWS_EC2_METADATA_DISABLED", "false"), ("AWS_EC2_METADATA_SERVICE_ENDPOINT", &url)]);
     assert_eq!(shown(&around.find().await.unwrap()), ("ASIA1", "s1", Some("t1"), Some(UNTIL_S)));
-    assert!(around.find().await.unwrap_err().contains("no keys"), "version 1, without a token, is not asked");
+    assert!(around.find().await.unwrap_err().contains("no AWS credentials"), "version 1, without a token, is not asked");
     let asked = served.join().unwrap();
     assert_eq!(
         asked[..3],

@@ -1,4 +1,4 @@
-//! `HTTPS_PROXY` and `NO_PROXY`, as curl and others read them. Pure but for the one look at the process's own.
+//! Parses `HTTPS_PROXY` and `NO_PROXY` as curl does. The process environment is read once.
 
 use std::net::IpAddr;
 use std::sync::LazyLock;
@@ -7,25 +7,25 @@ use http::Uri;
 use percent_encoding::percent_decode_str;
 use tollgate_crds::{Login, Proxy, Sensitive};
 
-/// Where a proxy is that does not say its port.
+/// Used if the proxy URL has no port.
 const USUAL_PORT: u16 = 80;
 
-/// What the environment says of proxies.
+/// The proxy settings from environment variables.
 pub(super) struct Environment {
     proxy: Option<Result<Proxy, String>>,
     exceptions: Vec<Exception>,
 }
 
-/// Who is reached straight.
+/// A `NO_PROXY` entry: hosts that are reached directly.
 enum Exception {
     Everybody,
-    /// The name and all below it.
+    /// A domain and all its subdomains.
     Domain(String),
-    /// All addresses that begin with so many bits of this one.
+    /// An IP address and a prefix length.
     Network(IpAddr, u32),
 }
 
-/// This process's.
+/// The proxy settings of this process.
 pub(super) static ENVIRONMENT: LazyLock<Environment> =
     LazyLock::new(|| Environment::new(&|name| std::env::var(name).ok()));
 
@@ -40,7 +40,7 @@ impl Environment {
         Self { proxy: said("HTTPS_PROXY").map(|url| read(&url)), exceptions: exceptions.collect() }
     }
 
-    /// The proxy on the way to `host`, if one is; an error is what is wrong with the variable.
+    /// Returns the proxy to use for `host`, if any. Fails if `HTTPS_PROXY` is invalid.
     pub(super) fn proxy(&self, host: &str) -> Result<Option<&Proxy>, &str> {
         match &self.proxy {
             Some(proxy) if !self.exceptions.iter().any(|exception| exception.holds(host)) => {
@@ -51,10 +51,10 @@ impl Environment {
     }
 }
 
-/// What came is not told: it may hold a password.
+/// Parses a proxy URL. The error omits the URL, which may contain a password.
 fn read(url: &str) -> Result<Proxy, String> {
     let wrong = || "HTTPS_PROXY: expected http://host:port, or http://user:password@host:port".to_owned();
-    // The scheme may be left out.
+    // The scheme is optional.
     let full = if url.contains("://") { url.to_owned() } else { format!("http://{url}") };
     let uri: Uri = full.parse().map_err(|_| wrong())?;
     let (Some("http"), Some(host), Some(authority)) = (uri.scheme_str(), uri.host(), uri.authority()) else {

@@ -1,4 +1,4 @@
-//! Proxies that open tunnels (HTTP CONNECT; RFC 9110, section 9.3.6): which one, if any, and how it is asked.
+//! Selects an HTTP proxy and opens tunnels through it with CONNECT (RFC 9110, section 9.3.6).
 
 use std::io;
 
@@ -12,21 +12,21 @@ use tollgate_crds::{Egress, Login, Proxy};
 use super::environment::ENVIRONMENT;
 use super::race::tcp;
 
-/// A proxy's answer to CONNECT is a status line and a few headers.
+/// A CONNECT response is only a status line and a few headers.
 const ANSWER_LIMIT: usize = 8 * 1024;
 
-/// A proxy on the way to an upstream.
+/// An HTTP proxy that supports CONNECT.
 pub(super) struct Door {
     address: String,
     /// The value of `Proxy-Authorization`.
     login: Option<HeaderValue>,
 }
 
-/// The proxy on the way to `uri`, if one is.
+/// Returns the proxy to use for `uri`, if any.
 pub(super) fn on_the_way(egress: &Egress, uri: &Uri) -> io::Result<Option<Door>> {
     let proxy = match egress {
         Egress::Proxy(proxy) => Some(proxy),
-        // What is not TLS goes straight: few proxies open tunnels for anything else.
+        // Plain HTTP bypasses the proxy, because few proxies allow tunnels for anything but TLS.
         Egress::Surroundings if uri.scheme_str() == Some("https") => {
             let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
             ENVIRONMENT.proxy(host).map_err(|why| io::Error::new(io::ErrorKind::InvalidInput, why))?
@@ -44,7 +44,7 @@ fn basic(login: &Login) -> io::Result<HeaderValue> {
 }
 
 impl Door {
-    /// A tunnel to `host`.
+    /// Opens a tunnel to `host`.
     pub(super) async fn open(&self, host: &str, port: u16) -> io::Result<TcpStream> {
         let target = if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
         let mut question = format!("CONNECT {target} HTTP/1.1\r\nHost: {target}\r\n").into_bytes();
@@ -57,9 +57,9 @@ impl Door {
         let mut answer = Vec::with_capacity(256);
         while !answer.ends_with(b"\r\n\r\n") {
             if answer.len() >= ANSWER_LIMIT {
-                return Err(io::Error::other("the proxy's answer to CONNECT has no end"));
+                return Err(io::Error::other("the proxy's CONNECT response is too long"));
             }
-            answer.push(stream.read_u8().await?); // Byte by byte: what follows belongs to the tunnel.
+            answer.push(stream.read_u8().await?); // Byte by byte, to avoid consuming tunnel data.
         }
         let status = answer.split(|byte| *byte == b' ').nth(1).unwrap_or_default();
         if status.starts_with(b"2") {
@@ -67,8 +67,8 @@ impl Door {
         }
         let status = String::from_utf8_lossy(status);
         let why = match &*status {
-            "407" if self.login.is_some() => ": it does not take this login",
-            "407" => ": it wants a login",
+            "407" if self.login.is_some() => ": the credentials were rejected",
+            "407" => ": proxy authentication is required",
             _ => "",
         };
         let proxy = &self.address;

@@ -1,5 +1,5 @@
-//! Happy eyeballs (RFC 8305): the addresses of one name are tried one after the other, each beside those that have not
-//! answered yet, so that one that is down costs a moment and not the whole time-out.
+//! Happy Eyeballs (RFC 8305). Connection attempts to a host's addresses are staggered and run concurrently, so that an
+//! unreachable address causes only a short delay.
 
 use std::io;
 use std::net::SocketAddr;
@@ -8,21 +8,21 @@ use std::time::Duration;
 use tokio::net::{TcpStream, ToSocketAddrs};
 use tokio::task::JoinSet;
 
-/// How long one address of a name is waited for before the next is tried beside it (RFC 8305, section 5).
+/// Delay before the next address is tried in parallel (RFC 8305, section 5).
 const NEXT_ADDRESS_AFTER: Duration = Duration::from_millis(250);
 
-/// Connects to an address or a name.
+/// Connects to an IP address or host name.
 pub(super) async fn tcp(name: impl ToSocketAddrs) -> io::Result<TcpStream> {
     let stream = race(tokio::net::lookup_host(name).await?.collect()).await?;
     stream.set_nodelay(true)?;
     Ok(stream)
 }
 
-/// Connects to the first of a name's addresses that answers. None of them can use up the time of the others.
+/// Returns the first connection that succeeds. A slow address does not block the others.
 async fn race(addresses: Vec<SocketAddr>) -> io::Result<TcpStream> {
     let mut waiting = families_in_turn(addresses).into_iter();
     let mut running = JoinSet::new();
-    let mut failure = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
+    let mut failure = io::Error::new(io::ErrorKind::NotFound, "the host name resolved to no addresses");
     loop {
         if let Some(address) = waiting.next() {
             running.spawn(TcpStream::connect(address));
@@ -37,7 +37,7 @@ async fn race(addresses: Vec<SocketAddr>) -> io::Result<TcpStream> {
     }
 }
 
-/// The resolver's order, but IPv6 and IPv4 take turns (RFC 8305, section 4): often a whole family is out of reach.
+/// Alternates IPv6 and IPv4 in the resolver's order (RFC 8305, section 4), because often a whole family is unreachable.
 fn families_in_turn(addresses: Vec<SocketAddr>) -> Vec<SocketAddr> {
     let of_first = addresses.first().is_some_and(SocketAddr::is_ipv6);
     let mut counts = [0, 0];

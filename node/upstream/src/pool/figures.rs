@@ -1,24 +1,24 @@
-//! What model servers say of themselves in their metrics: requests that wait and run, and how full the memory of prompts is.
+//! Parses the load metrics of model servers: waiting requests, running requests and KV cache usage.
 
-/// The names under which servers tell: waiting, running, and the used share of the cache.
+/// The metric names of each server type: waiting requests, running requests and KV cache usage.
 const NAMES: [[&str; 3]; 5] = [
     ["vllm:num_requests_waiting", "vllm:num_requests_running", "vllm:kv_cache_usage_perc"],
-    ["", "", "vllm:gpu_cache_usage_perc"], // Older ones.
+    ["", "", "vllm:gpu_cache_usage_perc"], // Older vLLM versions.
     ["sglang:num_queue_reqs", "sglang:num_running_reqs", "sglang:token_usage"],
     ["llamacpp:requests_deferred", "llamacpp:requests_processing", "llamacpp:kv_cache_usage_ratio"],
     ["tgi_queue_size", "tgi_batch_current_size", ""],
 ];
 
-/// See the file's purpose.
+/// The load that a model server reports.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(super) struct Figures {
     pub(super) waiting: f64,
     pub(super) running: f64,
-    /// From 0 to 1.
+    /// KV cache usage, from 0 to 1.
     pub(super) cache_used: f64,
 }
 
-/// Reads them from Prometheus' text. None: it is of no server that is known.
+/// Parses the Prometheus text format. Returns `None` if no known metric is present.
 pub(super) fn read(text: &str) -> Option<Figures> {
     let mut figures = None;
     for (name, value) in text.lines().filter_map(sample) {
@@ -27,7 +27,7 @@ pub(super) fn read(text: &str) -> Option<Figures> {
         };
         let figures: &mut Figures = figures.get_or_insert_default();
         match place {
-            // A server of several engines tells of each.
+            // A server with several engines reports one sample per engine.
             0 => figures.waiting += value,
             1 => figures.running += value,
             _ => figures.cache_used = figures.cache_used.max(value.min(1.0)),
@@ -36,7 +36,7 @@ pub(super) fn read(text: &str) -> Option<Figures> {
     figures
 }
 
-/// Name and value of a line.
+/// Parses a line into a metric name and value.
 fn sample(line: &str) -> Option<(&str, f64)> {
     if line.starts_with('#') {
         return None;

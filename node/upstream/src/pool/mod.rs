@@ -1,12 +1,12 @@
-//! Pools of model servers: which endpoint takes a request? An endpoint picker says so, or the node itself by what it knows.
+//! Load-aware endpoint selection for pools of model servers, by an external endpoint picker or by this node.
 //!
 //! ```text
-//!  /metrics of each endpoint ─ scrape ─▶ figures ─┐
-//!  requests of this node that run ────────────────┼─ score ─▶ the best first
-//!  who has seen the beginning of the prompt ──────┘
+//!  /metrics of each endpoint ─ scrape ─▶ metrics ─┐
+//!  this node's in-flight requests ────────────────┼─ score ─▶ endpoints, best first
+//!  recently sent prompt prefixes ─────────────────┘
 //! ```
 //!
-//! What is known outlives a change of configuration: it is kept by the backend's name and the endpoint's address.
+//! Pool state is keyed by backend name and endpoint address, and survives configuration changes.
 
 mod figures;
 pub(crate) mod picker;
@@ -39,50 +39,50 @@ pub(super) struct Pools {
     nodes: Nodes,
 }
 
-/// What is known of a pool's endpoints.
+/// The state of a pool's endpoints.
 pub(super) struct Pool {
     loads: Mutex<HashMap<String, Arc<Load>>>,
     memory: Mutex<Memory>,
-    /// How many requests have asked: nobody looks at servers that nobody wants.
+    /// Counts requests, so that an idle pool is not scraped.
     asked: AtomicU64,
 }
 
-/// What is known of one endpoint.
+/// The load of one endpoint.
 pub(crate) struct Load {
-    /// Names it in the memory.
+    /// Identifies the endpoint in the prefix index.
     number: u32,
-    /// Of this node.
+    /// Requests from this node only.
     in_flight: AtomicU32,
     told: Mutex<Told>,
 }
 
-/// What it said, and what was in flight then.
+/// The last scraped metrics, and this node's in-flight requests at that time.
 #[derive(Clone, Copy, Default)]
 struct Told {
     figures: Figures,
     in_flight: u32,
 }
 
-/// A pool as one configuration has it.
+/// A pool as seen by one version of the configuration.
 pub(crate) struct Pooled {
     pool: Arc<Pool>,
     /// In the order of the backend's endpoints.
     loads: Vec<Arc<Load>>,
-    /// Who is asked first, and what happens while it is silent.
+    /// The endpoint picker, if any, and the behavior while it is unavailable.
     pub picker: Option<(Arc<Picker>, WhenSilent)>,
     _scraper: Option<Scraper>,
 }
 
-/// A request that runs at an endpoint, until it is dropped.
+/// Counts a request as in flight at an endpoint until it is dropped.
 pub(crate) struct Seat(Arc<Load>);
 
 impl Pools {
-    /// Keeps connections to pickers, and looks after endpoints, on `runtime`.
+    /// Picker connections and scrapers run on `runtime`.
     pub(super) fn new(runtime: Handle, nodes: Nodes) -> Self {
         Self { known: Mutex::default(), pickers: Mutex::default(), runtime, nodes }
     }
 
-    /// The pool that a backend is, if it is one. `addresses`: of its endpoints, in their order.
+    /// Returns the backend's pool, or `None` if it uses round robin. `addresses` lists its endpoints in order.
     pub(super) fn of(&self, backend: &Backend, addresses: &[String]) -> Result<Option<Pooled>, String> {
         let picker = match &backend.picking {
             Picking::InTurn => return Ok(None),
@@ -101,7 +101,7 @@ impl Pools {
         Ok(Some(Pooled { pool, loads, picker, _scraper: scraper.transpose()? }))
     }
 
-    /// Forgets what no backend is any more.
+    /// Drops the pools and pickers that no backend uses.
     pub(super) fn retain(&self, backends: &[Arc<Backend>]) {
         let is_there = |name: &ResourceName| backends.iter().any(|backend| backend.name == *name);
         self.known.lock().unwrap_or_else(PoisonError::into_inner).retain(|name, _| is_there(name));
@@ -131,7 +131,7 @@ impl Default for Pool {
 }
 
 impl Pool {
-    /// What is known of these; the others are forgotten.
+    /// Returns the load of each address, and drops the state of all other addresses.
     fn follow(&self, addresses: &[String]) -> Vec<Arc<Load>> {
         let mut known = self.loads.lock().unwrap_or_else(PoisonError::into_inner);
         known.retain(|address, _| addresses.contains(address));
@@ -160,7 +160,8 @@ impl Load {
 }
 
 impl Pooled {
-    /// The endpoints to try, by their places, the best first. Only those count of which `usable` tells the distance.
+    /// Returns the indexes of the endpoints to try, best first. `usable` returns an endpoint's distance, or `None` to
+    /// skip it.
     pub(crate) fn best(
         &self,
         prompt: &Segments,
@@ -172,7 +173,7 @@ impl Pooled {
         let mut known: HashMap<u32, usize> = HashMap::new();
         memory.recall(&names, |server, blocks| {
             let most = known.entry(server).or_default();
-            // Blocks without a gap: who has seen the third, and not the second, has thrown it out.
+            // Count only consecutive blocks, because a cached prefix cannot have gaps.
             *most += usize::from(*most + 1 == blocks);
         });
         let share = |load: &Load| {
@@ -191,7 +192,7 @@ impl Pooled {
         order
     }
 
-    /// A request goes to the endpoint at this place.
+    /// Counts a request as in flight at the endpoint with this index.
     pub(crate) fn sit(&self, at: usize) -> Option<Seat> {
         let load = Arc::clone(self.loads.get(at)?);
         load.in_flight.fetch_add(1, Ordering::Relaxed);
@@ -205,7 +206,7 @@ impl Drop for Seat {
     }
 }
 
-#[expect(clippy::cast_precision_loss, reason = "there are few blocks")]
+#[expect(clippy::cast_precision_loss, reason = "block counts are small")]
 fn as_f64(count: usize) -> f64 {
     count as f64
 }

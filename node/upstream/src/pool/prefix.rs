@@ -1,7 +1,8 @@
-//! Who has seen the beginning of a prompt lately? Model servers keep what they computed for it, and go on from there.
+//! Tracks which endpoints recently received a prompt prefix. Model servers cache the computation for a prefix and reuse
+//! it.
 //!
-//! A prompt is cut into blocks, each named by a hash of itself and all before it, so that a name stands for a whole beginning.
-//! Memory is bounded: names go into a young map, and when that is full the old one before it is forgotten.
+//! A prompt is split into blocks. Each block's hash covers all earlier blocks too, so it identifies a whole prefix.
+//! Memory is bounded by two generations of maps: when the young map is full, it replaces the old one.
 
 use std::hash::{BuildHasher as _, Hasher as _};
 
@@ -10,21 +11,21 @@ use memchr::memmem;
 use smallvec::SmallVec;
 use tollgate_api::edit::Segments;
 
-/// About as many bytes as a server's own block of 16 to 64 tokens.
+/// Roughly the size of a model server's own block of 16 to 64 tokens.
 const BLOCK_BYTES: usize = 256;
-/// What is longer is alike in its beginning.
+/// Longer prompts are matched by this many blocks only.
 const MOST_BLOCKS: usize = 256;
-/// Names in one map; each takes some 40 bytes.
+/// Max entries per map. Each takes about 40 bytes.
 const MOST_NAMES: usize = 1 << 16;
-/// Endpoints that are remembered for one name.
+/// Max endpoints remembered per prefix.
 const MOST_SERVERS: usize = 4;
-/// Where the prompt begins: what stands before it is alike in every request.
+/// The JSON keys at which a prompt starts. Earlier fields are much the same in every request.
 const BEGINNINGS: [&[u8]; 3] = [b"\"messages\"", b"\"prompt\"", b"\"input\""];
 
-/// The names of a prompt's beginnings, the shortest first.
+/// The hashes of a prompt's prefixes, shortest first.
 pub(super) type Names = SmallVec<[u64; 16]>;
 
-/// See the file's purpose.
+/// Maps prefix hashes to the endpoints that recently received them.
 #[derive(Default)]
 pub(super) struct Memory {
     hasher: DefaultHashBuilder,
@@ -33,7 +34,7 @@ pub(super) struct Memory {
 }
 
 impl Memory {
-    /// Names the beginnings of the prompt in a request of OpenAI's dialect. What is shorter than a block has none.
+    /// Hashes the prompt prefixes of a request in OpenAI's dialect. A prompt shorter than one block has none.
     pub(super) fn names(&self, body: &Segments) -> Names {
         let mut names = Names::new();
         let (mut hasher, mut left, mut begun) = (self.hasher.build_hasher(), BLOCK_BYTES, false);
@@ -60,7 +61,7 @@ impl Memory {
         names
     }
 
-    /// Calls `known` with each endpoint that has seen a beginning, and how many blocks of it.
+    /// For each prefix, calls `visit` with every endpoint that received it and the prefix length in blocks.
     pub(super) fn recall(&self, names: &[u64], mut known: impl FnMut(u32, usize)) {
         for (at, name) in names.iter().enumerate() {
             let (young, old) = (self.young.get(name), self.old.get(name));
@@ -71,7 +72,7 @@ impl Memory {
         }
     }
 
-    /// An endpoint gets the prompt.
+    /// Records that an endpoint received the prompt.
     pub(super) fn learn(&mut self, names: &[u64], server: u32) {
         if self.young.len() + names.len() > MOST_NAMES {
             self.old = std::mem::take(&mut self.young);

@@ -1,35 +1,36 @@
-//! Which endpoint of a pool is the best for a request? Pure: what is known of each is an argument.
+//! Ranks the endpoints of a pool for a request. A pure function of the endpoints' load.
 //!
-//! Each has a price in places of its queue. A prompt whose beginning a server has computed already is cheaper there, but never
-//! so much that a long queue is worth waiting in.
+//! Each endpoint has a cost, measured in queued requests. A cached prompt prefix lowers the cost, but never enough to
+//! outweigh a long queue.
 
 use smallvec::SmallVec;
 use tollgate_crds::Distance;
 
 use super::figures::Figures;
 
-/// A request that runs takes a share of each step; one that waits takes a place.
+/// A running request only takes a share of each decoding step, so it costs less than a queued one.
 const RUNNING: f64 = 0.25;
-/// A server whose cache is full throws prompts out that it has to compute anew.
+/// A server with a full KV cache evicts prompts and has to recompute them.
 const FULL_CACHE: f64 = 4.0;
-/// To compute a whole prompt anew takes about as long as so many places.
+/// Recomputing a whole prompt takes about as long as this many queued requests.
 const KNOWN_PROMPT: f64 = 3.0;
-/// Another zone is worth a short queue, another region a long one.
+/// Another zone costs as much as a short queue, and another region as much as a long one.
 const OTHER_ZONE: f64 = 2.0;
 const OTHER_REGION: f64 = 10.0;
-/// Prices that differ by less are equal: figures are a moment old, and all nodes would go to the same.
+/// Costs closer than this are a tie, broken at random. Otherwise all nodes would pick the same endpoint from slightly
+/// stale metrics.
 const ALIKE: f64 = 0.2;
-/// So many are tried.
+/// Max endpoints to try for one request.
 const MOST: usize = 3;
 
-/// What is known of an endpoint.
+/// The inputs to an endpoint's cost.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Standing {
-    /// What it said last.
+    /// The last scraped metrics.
     pub(super) figures: Figures,
-    /// Requests of this node that have come since, less those that have ended.
+    /// The change in this node's in-flight requests since that scrape.
     pub(super) since: f64,
-    /// The share of the prompt that it has seen lately, from its beginning.
+    /// The fraction of the prompt that the endpoint recently received as a prefix.
     pub(super) known: f64,
     pub(super) distance: Distance,
 }
@@ -37,7 +38,7 @@ pub(super) struct Standing {
 impl Standing {
     fn price(&self) -> f64 {
         let Figures { waiting, running, cache_used } = self.figures;
-        // Where some wait already, the next one waits, too.
+        // If the server already has a queue, new requests wait too.
         let since = if waiting > 0.0 { self.since } else { self.since * RUNNING };
         let way = match self.distance {
             Distance::Zone => 0.0,
@@ -48,7 +49,7 @@ impl Standing {
     }
 }
 
-/// The endpoints to try, by their places, the best first. `draw` is uniform in 0..2^32.
+/// Returns the indexes of the endpoints to try, best first. `random` is uniform in 0..2^32.
 pub(super) fn order(all: &[(usize, Standing)], draw: u32) -> SmallVec<[usize; MOST]> {
     let mut prices: SmallVec<[(usize, f64); 16]> = all.iter().map(|(at, one)| (*at, one.price())).collect();
     prices.sort_by(|(_, one), (_, other)| one.total_cmp(other));

@@ -1,4 +1,4 @@
-//! Asks the endpoints of a pool how they are, again and again, while there are requests for it.
+//! Periodically scrapes the metrics of a pool's endpoints while the pool receives requests.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -18,22 +18,23 @@ use super::{Load, Pool, figures};
 use crate::Nodes;
 use crate::connect::{Connector, Reach};
 
-/// Between two looks: a queue changes within a few steps of the model.
+/// Short, because a queue changes within a few decoding steps.
 const EVERY: Duration = Duration::from_millis(250);
-/// So many nodes look that often. More take turns, so that a server is asked no more often however many there are.
+/// Up to this many nodes scrape at every interval. In larger clusters they take turns, which bounds the load on each
+/// server.
 const MOST_LOOKING: u64 = 8;
-/// After the last request.
+/// Scraping stops this long after the last request.
 const WHILE: Duration = Duration::from_secs(10);
-/// An endpoint that is slower tells too late.
+/// Metrics that take longer are too stale to use.
 const PATIENCE: Duration = Duration::from_secs(1);
 const LONGEST_ANSWER: usize = 4 << 20;
 
 type Asker = Client<Connector, Full<Bytes>>;
 
-/// Runs until it is dropped.
+/// A scraping task, which stops when this is dropped.
 pub(super) struct Scraper(AbortHandle);
 
-/// Addresses, and where is noted what they say.
+/// The address of each endpoint and where to record its load.
 type Each = Vec<(String, Arc<Load>)>;
 
 impl Scraper {
@@ -76,7 +77,7 @@ fn is_turn(turn: u64, nodes: u64) -> bool {
     turn.is_multiple_of(nodes.div_ceil(MOST_LOOKING).max(1))
 }
 
-/// What can't be had changes nothing: breakers know who fails.
+/// Scrapes one endpoint. Errors are ignored, because circuit breakers track failures.
 async fn ask(client: &Asker, (scheme, address): (&str, &str), load: &Load) {
     let Ok(request) = Request::get(format!("{scheme}://{address}/metrics")).body(Full::default()) else {
         return;

@@ -1,4 +1,4 @@
-//! What a service account signs to be given a token: a JSON Web Token (RFC 7519) about itself, for the token endpoint.
+//! Signs the JWT assertion (RFC 7519) that a service account exchanges for an access token.
 
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
@@ -11,10 +11,10 @@ use tollgate_crds::ServiceAccount;
 
 use super::SCOPE;
 
-/// The longest that Google takes.
+/// The max lifetime that Google accepts.
 const LIFE_S: u64 = 3_600;
 
-/// Signs as one account.
+/// Signs with one service account's key.
 pub(super) struct Signer {
     key: RsaKeyPair,
 }
@@ -22,13 +22,13 @@ pub(super) struct Signer {
 impl Signer {
     pub(super) fn new(account: &ServiceAccount) -> Result<Self, String> {
         let der = PrivatePkcs8KeyDer::from_pem_slice(account.private_key.expose().as_bytes())
-            .map_err(|_| "its private key is not PKCS #8 in PEM".to_owned())?;
+            .map_err(|_| "the private key is not PKCS #8 PEM".to_owned())?;
         let key = RsaKeyPair::from_pkcs8(der.secret_pkcs8_der())
-            .map_err(|error| format!("its private key can't be used: {error}"))?;
+            .map_err(|error| format!("invalid RSA private key: {error}"))?;
         Ok(Self { key })
     }
 
-    /// The assertion, as of `now_s` seconds since 1970.
+    /// Returns an assertion issued at `now_s`, in Unix seconds.
     pub(super) fn assertion(&self, account: &ServiceAccount, now_s: u64) -> Result<String, String> {
         let mut header = json!({"alg": "RS256", "typ": "JWT"});
         if let Some(id) = &account.private_key_id {
@@ -45,7 +45,7 @@ impl Signer {
         let mut signature = vec![0; self.key.public().modulus_len()];
         self.key
             .sign(&RSA_PKCS1_SHA256, &SystemRandom::new(), signed.as_bytes(), &mut signature)
-            .map_err(|_| "its private key could not sign".to_owned())?;
+            .map_err(|_| "cannot sign with the private key".to_owned())?;
         Ok(format!("{signed}.{}", BASE64.encode(signature)))
     }
 }

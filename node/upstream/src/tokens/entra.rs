@@ -1,5 +1,5 @@
-//! What an application of Entra is given a token for, by the client credentials grant (RFC 6749, section 4.4): its secret, or
-//! another provider's token, which a federated credential of the application names (RFC 7523, section 2.2).
+//! Builds Microsoft Entra token requests for the client credentials grant (RFC 6749, section 4.4). The application
+//! authenticates with its secret, or with another provider's token as a federated credential (RFC 7523, section 2.2).
 
 use bytes::Bytes;
 use http::Request;
@@ -9,14 +9,14 @@ use tollgate_crds::{AzureApp, AzureProof, Egress};
 use crate::ask::form;
 use crate::oidc;
 
-/// All that models at Azure need.
+/// The OAuth scope that Azure's model APIs require.
 const SCOPE: &str = "https://cognitiveservices.azure.com/.default";
 const ASSERTION: &str = "urn:ietf:params:oauth:client-assertion-type:jwt-bearer";
-/// Where it is elsewhere than in the public cloud, as Azure's own libraries are told.
+/// The variable that overrides the authority for clouds other than the public one, as in the Azure SDKs.
 const AUTHORITY: &str = "AZURE_AUTHORITY_HOST";
 const PUBLIC: &str = "https://login.microsoftonline.com";
 
-/// Asks for a token of the application.
+/// Builds the token request for an application.
 pub(super) async fn question(app: &AzureApp, way: &Egress) -> Result<Request<Full<Bytes>>, String> {
     let uri = token_uri(app, std::env::var(AUTHORITY).ok().as_deref());
     let about = [("grant_type", "client_credentials"), ("client_id", app.client_id.as_str())];
@@ -33,7 +33,7 @@ pub(super) async fn question(app: &AzureApp, way: &Egress) -> Result<Request<Ful
     }
 }
 
-/// Where the tenant's tokens are had.
+/// The tenant's token endpoint.
 fn token_uri(app: &AzureApp, authority: Option<&str>) -> String {
     let authority = authority.filter(|authority| !authority.is_empty()).unwrap_or(PUBLIC);
     format!("{}/{}/oauth2/v2.0/token", authority.trim_end_matches('/'), app.tenant)

@@ -1,8 +1,7 @@
-//! Tokens of Google Cloud for somebody whom another provider knows (workload identity federation), and for a service account
-//! in whose name another one acts.
+//! Google Cloud workload identity federation and service account impersonation.
 //!
 //! ```text
-//! another provider's token ─ Security Token Service ─▶ token of the pool's principal ─ IAM credentials ─▶ of the account
+//! external token ─ Security Token Service ─▶ federated token ─ IAM Credentials ─▶ service account token
 //! ```
 //!
 //! See "Security Token Service API", method `token` (RFC 8693), and "Service Account Credentials API", `generateAccessToken`.
@@ -24,15 +23,15 @@ use crate::ask::{ask, form};
 use crate::oidc;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a token of an account acts; the longest that Google gives without asking.
+/// Lifetime of an impersonated token: the max that Google allows by default.
 pub(super) const LIFE_S: u64 = 3_600;
 
-/// Where the two services are elsewhere, as Google's command line is told, and the domain that its libraries are told.
+/// Variables that override the two service endpoints (as in gcloud) and the domain (as in Google's SDKs).
 const STS: &str = "CLOUDSDK_API_ENDPOINT_OVERRIDES_STS";
 const IAM_CREDENTIALS: &str = "CLOUDSDK_API_ENDPOINT_OVERRIDES_IAMCREDENTIALS";
 const DOMAIN: &str = "GOOGLE_CLOUD_UNIVERSE_DOMAIN";
 
-/// Another provider's token, and who at Google takes it.
+/// An external token and the parameters for exchanging it.
 pub(super) struct Subject<'a> {
     pub(super) token_url: &'a str,
     pub(super) audience: &'a str,
@@ -40,7 +39,7 @@ pub(super) struct Subject<'a> {
     pub(super) token_type: &'a str,
 }
 
-/// The answer for an account.
+/// The response of `generateAccessToken`.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct OfAccount {
@@ -48,7 +47,7 @@ struct OfAccount {
     expire_time: Timestamp,
 }
 
-/// A token for whom a policy describes.
+/// Obtains a token through the federation that a policy configures.
 pub(super) async fn federated(federation: &GoogleFederation, way: &Egress) -> Result<Granted, String> {
     let GoogleFederation { audience, client, service_account } = federation;
     let token = oidc::token(client, way).await?;
@@ -65,7 +64,7 @@ pub(super) async fn federated(federation: &GoogleFederation, way: &Egress) -> Re
     impersonate(&url, &principal, (LIFE_S, &[]), way).await
 }
 
-/// The address of a service, without a slash at its end.
+/// The base URL of a Google service, without a trailing slash.
 fn service(variable: &str, name: &str) -> String {
     let said = |variable| std::env::var(variable).ok().filter(|value| !value.is_empty());
     match said(variable) {
@@ -74,7 +73,7 @@ fn service(variable: &str, name: &str) -> String {
     }
 }
 
-/// A token of the principal that a pool knows by this subject.
+/// Exchanges an external token for a federated token.
 pub(super) async fn exchange(subject: &Subject<'_>, way: &Egress) -> Result<Granted, String> {
     let Subject { token_url, audience, token, token_type } = subject;
     let fields = [
@@ -88,7 +87,7 @@ pub(super) async fn exchange(subject: &Subject<'_>, way: &Egress) -> Result<Gran
     Granted::ask(form(token_url, &fields)?, way).await
 }
 
-/// A token of a service account for who may act in its name, by way of `delegates` if there are any.
+/// Obtains a service account's token on behalf of `principal`, through `delegates` if there are any.
 pub(super) async fn impersonate(
     url: &str,
     principal: &Granted,
@@ -99,11 +98,11 @@ pub(super) async fn impersonate(
     let mut request = Request::post(url)
         .header(header::CONTENT_TYPE, "application/json")
         .body(Full::new(Bytes::from(body.to_string())))
-        .map_err(|error| format!("{url} can't be asked: {error}"))?;
+        .map_err(|error| format!("cannot build a request for {url}: {error}"))?;
     request.headers_mut().insert(header::AUTHORIZATION, principal.authorization()?);
     let answer = ask(request, TIMEOUT, way).await?;
     let OfAccount { access_token, expire_time } = serde_json::from_str(&answer)
-        .map_err(|_| format!("{url} answered something else than accessToken and expireTime"))?;
+        .map_err(|_| format!("{url} returned a response without accessToken and expireTime"))?;
     let life = expire_time.duration_since(clock::now());
     Ok(Granted::new(access_token, Duration::try_from(life).unwrap_or_default()))
 }

@@ -1,4 +1,4 @@
-//! What a token endpoint answers (RFC 6749, section 5.1).
+//! The response of an OAuth token endpoint (RFC 6749, section 5.1).
 
 use std::time::Duration;
 
@@ -14,17 +14,17 @@ use crate::renewal::Lent;
 const TIMEOUT: Duration = Duration::from_secs(10);
 const PAYER: HeaderName = HeaderName::from_static("x-goog-user-project");
 
-/// A token, and how long it is good.
+/// An access token and its lifetime.
 #[derive(Deserialize)]
 pub(super) struct Granted {
     pub(super) access_token: String,
     expires_in: u64,
-    /// The project that pays, where the token does not say it.
+    /// The quota project to bill, if the token does not imply one.
     #[serde(skip)]
     pub(super) payer: Option<String>,
 }
 
-/// What a request carries.
+/// An access token as request headers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Token {
     authorization: HeaderValue,
@@ -32,13 +32,13 @@ pub struct Token {
 }
 
 impl Token {
-    /// The token itself.
+    /// Returns the secret token, without the `Bearer` prefix.
     pub fn expose(&self) -> &str {
         let text = self.authorization.to_str().unwrap_or_default();
         text.strip_prefix("Bearer ").unwrap_or(text)
     }
 
-    /// Puts it where its provider looks for it.
+    /// Sets the `Authorization` header, and the quota project header if there is one.
     pub fn show(&self, headers: &mut HeaderMap) {
         headers.insert(header::AUTHORIZATION, self.authorization.clone());
         if let Some(payer) = &self.payer {
@@ -52,26 +52,26 @@ impl Granted {
         Self { access_token, expires_in: life.as_secs(), payer: None }
     }
 
-    /// Asks a token endpoint.
+    /// Sends a token request and parses the response.
     pub(super) async fn ask(request: Request<Full<Bytes>>, way: &Egress) -> Result<Self, String> {
         let uri = request.uri().clone();
         let answer = ask(request, TIMEOUT, way).await?;
         serde_json::from_str(&answer)
-            .map_err(|_| format!("{uri} answered something else than access_token and expires_in"))
+            .map_err(|_| format!("{uri} returned a response without access_token and expires_in"))
     }
 
     /// The value of `Authorization`.
     pub(super) fn authorization(&self) -> Result<HeaderValue, String> {
         let mut value = HeaderValue::try_from(format!("Bearer {}", self.access_token))
-            .map_err(|_| "a token that no header can carry".to_owned())?;
+            .map_err(|_| "the access token is not a valid header value".to_owned())?;
         value.set_sensitive(true);
         Ok(value)
     }
 
-    /// As requests carry it.
+    /// Converts the response to request headers with a lifetime.
     pub(super) fn lent(&self) -> Result<Lent<Token>, String> {
         let payer = self.payer.as_ref().map(HeaderValue::try_from).transpose();
-        let payer = payer.map_err(|_| "a quota project that no header can carry".to_owned())?;
+        let payer = payer.map_err(|_| "the quota project is not a valid header value".to_owned())?;
         let value = Token { authorization: self.authorization()?, payer };
         Ok(Lent { value, life: Some(Duration::from_secs(self.expires_in)) })
     }

@@ -1,8 +1,8 @@
-//! Google's application default credentials: a file that the environment names, the one that `gcloud auth
-//! application-default login` writes, or the machine's own account. On GKE, the machine's answers for the pod's account
-//! (workload identity). All is read each time: it may be replaced.
+//! Google Application Default Credentials: the file named in the environment, the file that `gcloud auth
+//! application-default login` writes, or the metadata server. On GKE, the metadata server provides the pod's identity
+//! (Workload Identity). Files are read on every refresh, because they may be replaced.
 //!
-//! Files of other types than a service account's key are those of AIP-4113 (users) and AIP-4117 (other providers' tokens).
+//! File types other than service account keys are specified in AIP-4113 (users) and AIP-4117 (external accounts).
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -22,24 +22,24 @@ use crate::ask::{ask, form};
 use crate::aws::identity;
 
 const KEY_FILE: &str = "GOOGLE_APPLICATION_CREDENTIALS";
-/// Where Google's command line keeps its own, and its file for others.
+/// The variable that overrides gcloud's configuration directory, and the credentials file in that directory.
 const FOLDER: &str = "CLOUDSDK_CONFIG";
 const OWN_FILE: &str = "application_default_credentials.json";
-/// Where users' tokens are had, if not where they always are.
+/// The variable that overrides the token endpoint for user credentials.
 const USER_TOKEN_URI: &str = "CLOUDSDK_AUTH_TOKEN_HOST";
 const USUAL_TOKEN_URI: &str = "https://oauth2.googleapis.com/token";
 const METADATA_HOST: &str = "GCE_METADATA_HOST";
 const METADATA: &str = "metadata.google.internal";
 const TOKEN: &str = "/computeMetadata/v1/instance/service-accounts/default/token";
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// An account may act for one that acts for another, and so on; no further than this.
+/// Max depth of nested service account impersonation.
 const LONGEST_CHAIN: u32 = 3;
 
-/// The environment of files that describe Amazon's, and the address of its question.
+/// The `environment_id` for AWS, and the default URL of the request that proves an AWS identity.
 const AWS: &str = "aws1";
 const WHO_ASKS: &str = "https://sts.{region}.amazonaws.com?Action=GetCallerIdentity&Version=2011-06-15";
 
-/// A file of credentials, by its type.
+/// A credentials file, by its `type`.
 #[derive(Deserialize)]
 #[serde(tag = "type", rename_all = "snake_case")]
 enum File {
@@ -49,17 +49,17 @@ enum File {
     ImpersonatedServiceAccount(Impersonated),
 }
 
-/// A person who logged in.
+/// The credentials of a user who logged in with gcloud.
 #[derive(Deserialize)]
 struct User {
     client_id: String,
     client_secret: String,
     refresh_token: String,
-    /// Who pays for what the person asks: an account has a project of its own, a person has not.
+    /// The project to bill. Unlike a service account, a user has no project.
     quota_project_id: Option<String>,
 }
 
-/// Somebody whom another provider knows.
+/// An identity from an external provider.
 #[derive(Deserialize)]
 struct External {
     audience: String,
@@ -75,7 +75,7 @@ struct Impersonation {
     token_lifetime_seconds: Option<u64>,
 }
 
-/// Where the other provider's token is.
+/// The source of the external token.
 #[derive(Deserialize)]
 struct Place {
     file: Option<PathBuf>,
@@ -83,7 +83,7 @@ struct Place {
     #[serde(default)]
     headers: BTreeMap<String, String>,
     format: Option<Format>,
-    /// At Amazon there is no token: a signed question stands for it, to be asked at this address.
+    /// On AWS, the token is a signed request to `regional_cred_verification_url`.
     environment_id: Option<String>,
     regional_cred_verification_url: Option<String>,
 }
@@ -93,7 +93,7 @@ struct Format {
     subject_token_field_name: Option<String>,
 }
 
-/// A service account in whose name another one acts.
+/// A service account that other credentials impersonate.
 #[derive(Deserialize)]
 struct Impersonated {
     service_account_impersonation_url: String,
@@ -102,7 +102,7 @@ struct Impersonated {
     delegates: Vec<String>,
 }
 
-/// A token of whom the node finds.
+/// Obtains a token from the first available credential source.
 pub(super) async fn token(way: &Egress) -> Result<Granted, String> {
     let said = |name| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
     if let Some(path) = said(KEY_FILE) {
@@ -123,11 +123,11 @@ pub(super) async fn token(way: &Egress) -> Result<Granted, String> {
 
 async fn of_file(text: &str, chain: u32, way: &Egress) -> Result<Granted, String> {
     let file: File = serde_json::from_str(text).map_err(|error| {
-        // What came is not told: it may be secret.
+        // The error omits the file's contents, which may be secret.
         let place = format!("line {}, column {}", error.line(), error.column());
         format!(
             "expected credentials of type service_account, authorized_user, external_account or \
-             impersonated_service_account; they can't be read at {place}"
+             impersonated_service_account; parsing failed at {place}"
         )
     })?;
     match file {
@@ -140,7 +140,7 @@ async fn of_file(text: &str, chain: u32, way: &Egress) -> Result<Granted, String
         File::ImpersonatedServiceAccount(impersonated) => {
             let Impersonated { service_account_impersonation_url: url, source_credentials, delegates } =
                 impersonated;
-            let chain = chain.checked_sub(1).ok_or("accounts that act for each other without an end")?;
+            let chain = chain.checked_sub(1).ok_or("the impersonation chain is too long")?;
             let principal = Box::pin(of_file(&source_credentials.to_string(), chain, way)).await?;
             google::impersonate(&url, &principal, (LIFE_S, &delegates), way).await
         }
@@ -184,7 +184,7 @@ impl Place {
     async fn token(&self, audience: &str, way: &Egress) -> Result<String, String> {
         if let Some(environment) = &self.environment_id {
             if environment != AWS {
-                return Err(format!("expected the environment_id {AWS}, {environment} came"));
+                return Err(format!("expected environment_id {AWS}, got {environment}"));
             }
             let url = self.regional_cred_verification_url.as_deref().unwrap_or(WHO_ASKS);
             return identity::proof(url, audience, way).await;
@@ -201,12 +201,12 @@ impl Place {
                     request = request.header(name, value);
                 }
                 let request = request.body(Full::new(Bytes::new()));
-                let request = request.map_err(|error| format!("{url} can't be asked: {error}"))?;
+                let request = request.map_err(|error| format!("cannot build a request for {url}: {error}"))?;
                 (url.clone(), ask(request, TIMEOUT, way).await?)
             }
             (None, None) => {
                 return Err(
-                    "expected a credential_source with file, url or environment_id: no other is read"
+                    "unsupported credential_source: expected file, url or environment_id"
                         .to_owned(),
                 );
             }
@@ -216,16 +216,16 @@ impl Place {
             Some(name) => {
                 let answer: Value = serde_json::from_str(&text).unwrap_or_default();
                 let token = answer.get(name).and_then(Value::as_str);
-                token.map(str::to_owned).ok_or_else(|| format!("{from} is no JSON with the text {name}"))
+                token.map(str::to_owned).ok_or_else(|| format!("{from} is not JSON with a string field {name}"))
             }
         }
     }
 }
 
-/// Asks the machine.
+/// Builds the token request for the metadata server.
 fn machine() -> Result<Request<Full<Bytes>>, String> {
     let host = std::env::var(METADATA_HOST).ok().filter(|host| !host.is_empty());
     let uri = format!("http://{}{TOKEN}", host.as_deref().unwrap_or(METADATA));
     let request = Request::get(&uri).header("metadata-flavor", "Google").body(Full::new(Bytes::new()));
-    request.map_err(|error| format!("{uri} can't be asked: {error}"))
+    request.map_err(|error| format!("cannot build a request for {uri}: {error}"))
 }

@@ -1,4 +1,5 @@
-//! What a picker says, put together: whom it picked, and what it made of the request. Pure.
+//! Assembles an endpoint picker's response messages: the selected endpoints and the changes to the request. Does no
+//! I/O.
 
 use bytes::{Bytes, BytesMut};
 use http::{HeaderName, HeaderValue, StatusCode, header};
@@ -9,24 +10,24 @@ use super::messages::{
     ProcessingResponse, Response, StreamedBody,
 };
 
-/// Where metadata says the same as the header.
+/// The metadata namespace that may carry the destination instead of the header.
 const NAMESPACE: &str = "envoy.lb";
-/// Follow from the body and where it goes.
+/// Headers that the gateway derives from the body and destination. The picker cannot change them.
 const OURS: [HeaderName; 3] = [header::CONTENT_LENGTH, header::HOST, header::TRANSFER_ENCODING];
 
-/// Why there is nobody.
+/// The reason a picker returned no endpoint.
 #[derive(Debug, PartialEq)]
 pub(crate) enum Unpicked {
-    /// It says no: nobody is ready, or too much is asked.
+    /// The picker rejected the request, for example because no endpoint is ready or the pool is overloaded.
     Refused { status: StatusCode, body: Bytes },
-    /// It says nothing that can be understood.
+    /// The picker did not respond, or its response is invalid.
     Silent(String),
 }
 
-/// Whom it picked, and what the request has become.
+/// The endpoints that a picker selected and its changes to the request.
 #[derive(Debug, Default)]
 pub(super) struct Answer {
-    /// As it names them: `ip:port,ip:port`.
+    /// In the picker's format: `ip:port,ip:port`.
     destination: Option<String>,
     pub(super) set: Vec<(HeaderName, HeaderValue)>,
     pub(super) remove: Vec<HeaderName>,
@@ -38,7 +39,7 @@ pub(super) struct Answer {
 }
 
 impl Answer {
-    /// Of a body of at most so many bytes.
+    /// `max_bytes` limits the size of the rewritten body.
     pub(super) fn new(most_bytes: usize) -> Self {
         Self { most_bytes, ..Self::default() }
     }
@@ -47,18 +48,18 @@ impl Answer {
         self.has_headers && self.has_body
     }
 
-    /// The addresses in their order.
+    /// The selected addresses, in order of preference.
     pub(super) fn addresses(&self) -> Result<Vec<String>, Unpicked> {
         let named = self.destination.iter().flat_map(|all| all.split(','));
         let all: Vec<String> =
             named.map(str::trim).filter(|one| !one.is_empty()).map(str::to_owned).collect();
         if all.is_empty() {
-            return Err(Unpicked::Silent(format!("it picked nobody: {DESTINATION} is not in its answer")));
+            return Err(Unpicked::Silent(format!("the picker's response has no {DESTINATION}")));
         }
         Ok(all)
     }
 
-    /// None: it stays as it was sent.
+    /// Returns the rewritten body, or `None` if it is unchanged.
     pub(super) fn into_body(self) -> Option<Bytes> {
         self.is_changed.then(|| self.body.freeze())
     }
@@ -76,10 +77,10 @@ impl Answer {
                 let status = u16::try_from(code).ok().and_then(|code| StatusCode::from_u16(code).ok());
                 let status = status.filter(|status| status.is_client_error() || status.is_server_error());
                 let status =
-                    status.ok_or_else(|| Unpicked::Silent(format!("it answered with status {code}")))?;
+                    status.ok_or_else(|| Unpicked::Silent(format!("the picker returned non-error status {code}")))?;
                 return Err(Unpicked::Refused { status, body });
             }
-            // More time is asked for, or it is about trailers: there are none.
+            // A timeout extension, or a message about trailers, which are never sent.
             None => return Ok(()),
         };
         let CommonResponse { header_mutation, body_mutation } = response.unwrap_or_default();
@@ -119,7 +120,7 @@ impl Answer {
             }
         };
         if self.body.len() + piece.len() > self.most_bytes {
-            return Err(Unpicked::Silent(format!("it made more than {} bytes of the body", self.most_bytes)));
+            return Err(Unpicked::Silent(format!("the rewritten body exceeds {} bytes", self.most_bytes)));
         }
         self.body.extend_from_slice(&piece);
         self.is_changed = true;
@@ -199,11 +200,11 @@ mod tests {
             (vec![headers(&[], Some("10.0.0.1:80")), body("", true)],              all(&["10.0.0.1:80"], Some("")),            "in metadata"),
             (vec![to("10.0.0.1:80, 10.0.0.2:80,"), body("", true)],                all(&["10.0.0.1:80", "10.0.0.2:80"], Some("")), "several"),
             (vec![body("abc", true), to("10.0.0.1:80")],                           all(&["10.0.0.1:80"], Some("abc")),         "in whatever order"),
-            (vec![headers(&[], None), body("", true)], silent("it picked nobody: x-gateway-destination-endpoint is not in its answer"), "nobody"),
+            (vec![headers(&[], None), body("", true)], silent("the picker's response has no x-gateway-destination-endpoint"), "nobody"),
             (vec![refused(503)],                                                   no(503),                                    "nobody is ready"),
             (vec![to("10.0.0.1:80"), refused(429)],                                no(429),                                    "too much is asked"),
-            (vec![refused(200)],                                                   silent("it answered with status 200"),      "it would answer itself"),
-            (vec![to("10.0.0.1:80"), body("123456789", true)],                     silent("it made more than 8 bytes of the body"), "without end"),
+            (vec![refused(200)],                                                   silent("the picker returned non-error status 200"),      "it would answer itself"),
+            (vec![to("10.0.0.1:80"), body("123456789", true)],                     silent("the rewritten body exceeds 8 bytes"), "without end"),
         ];
         for (messages, want, why) in rows {
             assert_eq!(said(messages), want, "{why}");

@@ -1,5 +1,6 @@
-//! Connections to a picker. Pickers prove themselves by certificates that they make when they start, or speak in clear text; which
-//! of both is nowhere written, so that it is tried. A BackendTLSPolicy for their Service says it.
+//! Connects to an endpoint picker. Pickers use either a self-signed certificate or plaintext, and their configuration
+//! does not say which. TLS is therefore tried first, unless a BackendTLSPolicy for the picker's Service specifies the
+//! TLS settings.
 
 use std::future::Future;
 use std::io;
@@ -14,18 +15,18 @@ use tower_service::Service;
 
 use crate::connect::{Connector, Link, Reach};
 
-/// See the file's purpose.
+/// Opens connections to a picker's endpoints in round-robin order.
 #[derive(Clone)]
 pub(super) struct Dial(Arc<Ways>);
 
 struct Ways {
     addresses: Vec<Uri>,
     turn: AtomicUsize,
-    /// As it is written, or with whatever certificate.
+    /// Uses the configured TLS settings, or else accepts any certificate.
     first: Connector,
-    /// Where nothing is written.
+    /// The plaintext fallback. Only set if no TLS settings are configured.
     clear: Option<Connector>,
-    /// It was found to speak clear text.
+    /// The picker was found to use plaintext.
     is_clear: AtomicBool,
 }
 
@@ -33,7 +34,7 @@ impl Dial {
     pub(super) fn new(picker: &crds::Picker) -> Result<Self, String> {
         let addresses = picker.endpoints.iter().map(|endpoint| {
             let address = endpoint.to_string();
-            format!("http://{address}").parse().map_err(|error| format!("address {address}: {error}"))
+            format!("http://{address}").parse().map_err(|error| format!("invalid address {address}: {error}"))
         });
         let any = || UpstreamTls {
             server_name: None,
@@ -57,7 +58,7 @@ impl Dial {
 impl Ways {
     async fn open(&self) -> io::Result<Link> {
         if self.addresses.is_empty() {
-            return Err(io::Error::other("none of its endpoints is ready"));
+            return Err(io::Error::other("the picker has no ready endpoints"));
         }
         let address = &self.addresses[self.turn.fetch_add(1, Ordering::Relaxed) % self.addresses.len()];
         let Some(clear) = &self.clear else { return self.first.clone().call(address.clone()).await };
@@ -69,13 +70,13 @@ impl Ways {
         }
         let opened = clear.clone().call(address.clone()).await;
         if opened.is_err() {
-            self.is_clear.store(false, Ordering::Relaxed); // Another one may come in its place.
+            self.is_clear.store(false, Ordering::Relaxed); // Its replacement may use TLS.
         }
         opened
     }
 }
 
-/// Somebody answered, and not as TLS has it.
+/// Whether the error suggests that the server accepted the connection but does not use TLS.
 fn is_about_tls(error: &io::Error) -> bool {
     matches!(
         error.kind(),

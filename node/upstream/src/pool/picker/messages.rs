@@ -1,13 +1,13 @@
-//! The messages of Envoy's external processing (`envoy.service.ext_proc.v3`) that an endpoint picker is asked with, by the
-//! numbers of their fields. What is not read is left out: protobuf passes over it.
+//! The messages of Envoy's external processing API (`envoy.service.ext_proc.v3`) that endpoint pickers use. Unused
+//! fields are omitted; protobuf decoding skips them.
 
 use std::collections::BTreeMap;
 
 use prost::{Message, Oneof};
 
-/// The one method.
+/// The path of the service's only gRPC method.
 pub(super) const PROCESS: &str = "/envoy.service.ext_proc.v3.ExternalProcessor/Process";
-/// `ProcessingMode.BodySendMode`: bodies go both ways in pieces, and what comes back is what is sent on.
+/// `ProcessingMode.BodySendMode`: the body is streamed in both directions, and the returned body is forwarded upstream.
 pub(super) const FULL_DUPLEX_STREAMED: i32 = 4;
 
 #[derive(Clone, PartialEq, Message)]
@@ -21,7 +21,7 @@ pub(super) struct ProcessingRequest {
 }
 
 #[derive(Clone, PartialEq, Oneof)]
-#[expect(clippy::enum_variant_names, reason = "they are called so in Envoy's protocol")]
+#[expect(clippy::enum_variant_names, reason = "the names match Envoy's protocol")]
 pub(super) enum Request {
     #[prost(message, tag = "2")]
     RequestHeaders(HttpHeaders),
@@ -198,12 +198,12 @@ impl From<&str> for Value {
 }
 
 impl Struct {
-    /// A struct of one field.
+    /// Creates a struct with one field.
     pub(super) fn of(name: &str, value: Value) -> Self {
         Self { fields: BTreeMap::from([(name.to_owned(), value)]) }
     }
 
-    /// The text of a field of a field.
+    /// Returns the string at `outer.inner`.
     pub(super) fn text(&self, outer: &str, inner: &str) -> Option<&str> {
         let Kind::Struct(fields) = self.fields.get(outer)?.kind.as_ref()? else { return None };
         let Kind::Text(text) = fields.fields.get(inner)?.kind.as_ref()? else { return None };

@@ -1,10 +1,10 @@
-//! An endpoint picker, asked which endpoint of a pool takes a request (the inference extension's endpoint-picker protocol 1.0,
-//! over Envoy's external processing in full duplex).
+//! A client for the endpoint picker protocol 1.0 of the Gateway API Inference Extension, which runs over Envoy's
+//! external processing API in full-duplex mode. The picker selects the pool endpoint for each request.
 //!
 //! ```text
-//!  we: headers (and who may be picked), body ─▶  picker
-//!  we: ◀─ headers with x-gateway-destination-endpoint, body as it is to be sent │ 429, 503
-//!  we: headers of the answer, who served ─▶      the stream ends with the answer
+//!  gateway ─▶ picker: request headers (and allowed endpoints), body
+//!  gateway ◀─ picker: headers with x-gateway-destination-endpoint, body to forward │ 429, 503
+//!  gateway ─▶ picker: response headers, serving endpoint; the stream ends with the response
 //! ```
 
 mod answer;
@@ -36,64 +36,65 @@ use messages::{
 
 pub(crate) use answer::Unpicked;
 
-/// Where a picker says whom it picked: in a header, and in metadata.
+/// The header and metadata key in which a picker returns the selected endpoints.
 const DESTINATION: &str = "x-gateway-destination-endpoint";
-/// Where it is told whom it may pick, by namespace and name.
+/// The metadata namespace and key that restrict which endpoints the picker may select.
 const SUBSET: (&str, &str) = ("envoy.lb.subset_hint", "x-gateway-destination-endpoint-subset");
-/// Where it is told who served.
+/// The metadata namespace and key that report which endpoint served the request.
 const SERVED: (&str, &str) = ("envoy.lb", "x-gateway-destination-endpoint-served");
 
-/// A picker that holds a request back for longer is not waited for.
+/// Max time to wait for a picker's decision.
 const PATIENCE: Duration = Duration::from_secs(10);
 const CONNECT: Duration = Duration::from_secs(5);
-/// How long a picker may take to end what is over.
+/// Max time to wait for a picker to close a finished stream.
 const PARTING: Duration = Duration::from_secs(5);
 const PING_EVERY: Duration = Duration::from_secs(30);
-/// Envoy sends no longer pieces of bodies, and some pickers take none.
+/// Envoy sends no larger body chunks, and some pickers reject them.
 const PIECE_BYTES: usize = 60_000;
-/// What a picker may add to a body.
+/// Max bytes that a picker may add to a body.
 const MOST_GROWTH: usize = 1 << 20;
 
-/// The way to one picker.
+/// A client for one endpoint picker.
 pub(crate) struct Picker {
     channel: Channel,
     runtime: Handle,
 }
 
-/// A request as it would be sent.
+/// The upstream request for which an endpoint is needed.
 pub(crate) struct Question<'a> {
     pub method: &'a Method,
     pub path: &'a str,
     pub headers: &'a HeaderMap,
     pub body: &'a Segments,
-    /// Whom it may pick. None: any of the pool.
+    /// The endpoints that the picker may select. `None` allows the whole pool.
     pub among: Option<Vec<String>>,
 }
 
-/// Whom it picked, and what the request has become.
+/// The endpoints that a picker selected and its changes to the request.
 pub(crate) struct Picked {
     /// `ip:port`, to be tried in order.
     pub addresses: Vec<String>,
     pub set: Vec<(HeaderName, HeaderValue)>,
     pub remove: Vec<HeaderName>,
-    /// None: as it was.
+    /// `None` if the body is unchanged.
     pub body: Option<Bytes>,
     pub conversation: Conversation,
 }
 
-/// Open for as long as the answer takes: the picker counts it among those that run.
+/// The gRPC stream of one request. It stays open until the response ends, so that the picker counts the request as in
+/// flight.
 pub(crate) struct Conversation {
-    /// None once it has ended.
+    /// `None` once the stream is closed.
     open: Option<(mpsc::Sender<ProcessingRequest>, Streaming<ProcessingResponse>)>,
     runtime: Handle,
 }
 
 impl Picker {
-    /// Nothing is dialled before the first question. Its connection runs on `runtime`.
+    /// Creates a client that connects on first use. The connection runs on `runtime`.
     pub(crate) fn new(picker: &crds::Picker, runtime: &Handle) -> Result<Self, String> {
         let dial = Dial::new(picker)?;
         let _entered = runtime.enter();
-        // Where the name leads to is the dial's business. "http" because tonic adds no TLS.
+        // The connector ignores this host name. The scheme is "http" because the connector handles TLS, not tonic.
         let endpoint = Endpoint::from_static("http://endpoint-picker")
             .connect_timeout(CONNECT)
             .http2_keep_alive_interval(PING_EVERY)
@@ -101,10 +102,10 @@ impl Picker {
         Ok(Self { channel: endpoint.connect_with_connector_lazy(dial), runtime: runtime.clone() })
     }
 
-    /// Asks, for as long as the picker may take.
+    /// Asks the picker for endpoints, with a timeout.
     pub(crate) async fn pick(&self, question: &Question<'_>) -> Result<Picked, Unpicked> {
         let asked = tokio::time::timeout(PATIENCE, self.ask(question)).await;
-        asked.unwrap_or_else(|_| Err(Unpicked::Silent(format!("no answer within {} s", PATIENCE.as_secs()))))
+        asked.unwrap_or_else(|_| Err(Unpicked::Silent(format!("no response within {} s", PATIENCE.as_secs()))))
     }
 
     async fn ask(&self, question: &Question<'_>) -> Result<Picked, Unpicked> {
@@ -123,7 +124,7 @@ impl Picker {
         let mut answer = Answer::new(question.body.len() + MOST_GROWTH);
         while !answer.is_whole() {
             let message = heard.message().await.map_err(silent)?;
-            answer.take(message.ok_or_else(|| Unpicked::Silent("it ended without an answer".to_owned()))?)?;
+            answer.take(message.ok_or_else(|| Unpicked::Silent("the stream ended early".to_owned()))?)?;
         }
         let addresses = answer.addresses()?;
         let (set, remove) = (std::mem::take(&mut answer.set), std::mem::take(&mut answer.remove));
@@ -161,7 +162,7 @@ impl Question<'_> {
 }
 
 impl Conversation {
-    /// Tells who answered, and how.
+    /// Reports the serving endpoint and its response headers to the picker.
     pub(crate) fn served(&self, by: &str, status: StatusCode, answer: &HeaderMap) {
         let headers = headers(&[(":status", status.as_str())], answer);
         let message = ProcessingRequest {
@@ -169,13 +170,13 @@ impl Conversation {
             metadata_context: Some(metadata(SERVED, by.into())),
             protocol_config: None,
         };
-        // Who does not listen any more does not want to know.
+        // It is not an error if the picker has closed the stream.
         let _gone = self.open.as_ref().map(|(tell, _)| tell.try_send(message));
     }
 }
 
 impl Drop for Conversation {
-    /// Says goodbye and waits a little: what was told last would be lost with a stream that is cut.
+    /// Closes the stream gracefully, because a reset could lose the last message.
     fn drop(&mut self) {
         let Some((tell, mut heard)) = self.open.take() else { return };
         drop(tell);
@@ -197,7 +198,7 @@ fn headers(pseudo: &[(&str, &str)], headers: &HeaderMap) -> HttpHeaders {
         raw_value: value.to_vec(),
     };
     let pseudo = pseudo.iter().map(|(key, value)| sent(key, value.as_bytes()));
-    // What proves us to the model server is not for others.
+    // Do not disclose the model server's credentials to the picker.
     let headers = headers.iter().filter(|(_, value)| !value.is_sensitive());
     let all = pseudo.chain(headers.map(|(key, value)| sent(key.as_str(), value.as_bytes())));
     HttpHeaders { headers: Some(messages::HeaderMap { headers: all.collect() }), end_of_stream: false }
