@@ -1,17 +1,17 @@
-//! What operators write: resources, their validation, and [`compile`] into one [`Snapshot`].
+//! Tollgate's configuration: resource types, their validation, and [`compile`], which builds one [`Snapshot`].
 //!
 //! ```text
-//! text ─ parse ─▶ Vec<Loaded> ─ compile ─▶ Snapshot      every step also gives Vec<Problem>
+//! text ─ parse ─▶ Vec<Loaded> ─ compile ─▶ Snapshot      every step also returns Vec<Problem>
 //!          │                       │
 //!   YAML, ${VARIABLES},     references, grants,
 //!   schema, CEL rules       defaults, index
 //! ```
 //!
-//! Pure: no clock, socket, file or environment; the same input gives the same output. Nothing fails as a whole: one
-//! bad document, resource or reference leaves the others serving and becomes a [`Problem`].
+//! The crate is pure: it uses no clock, socket, file or environment, so the same input gives the same output. An
+//! invalid document, resource or reference becomes a [`Problem`], and everything else is still served.
 //!
-//! Read in this order: `resources/` (one Kind a file, as written), `schema/` (what a field may hold, from the same
-//! types), `load/` (text to resources), `compile/` (resources to snapshot), `snapshot/` (what the gateway reads).
+//! Read in this order: `resources/` (one file per kind), `schema/` (validation, derived from the same types), `load/`
+//! (text to resources), `compile/` (resources to snapshot), `snapshot/` (what the gateway reads).
 
 mod compile;
 mod load;

@@ -1,48 +1,52 @@
-//! A fault in configuration, as data: which resource and field, what came, what was expected, and where it stands.
+//! Configuration errors as data: the resource and field, the offending value, what was expected, and the source
+//! location.
 //!
-//! Nothing in this crate fails as a whole; everything that goes wrong becomes a [`Problem`], and the rest is served.
+//! Loading and compiling never fail as a whole. Each error becomes a [`Problem`], and the rest is served.
 
 use std::fmt;
 
-/// One fault. Shown on one line, fit for an operator.
+/// A configuration error or warning, displayed to operators on one line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
-    /// `AIGatewayRoute default/basic`, or `document 3` where no name could be read.
+    /// The resource, such as `AIGatewayRoute default/basic`, or `document 3` if its name could not be read.
     pub resource: String,
-    /// `spec.rules[0].backendRefs[0].name`; empty for the whole resource.
+    /// The field, such as `spec.rules[0].backendRefs[0].name`. Empty for the whole resource.
     pub field: String,
-    /// The offending value, cut short, and never the content of a Secret; empty where none was given.
+    /// The offending value, truncated. Empty if there is none, and never the content of a Secret.
     pub value: String,
-    /// What should have been there: `at most 16 entries`.
+    /// A phrase that follows "expected", such as `at most 16 entries`. A reason or consequence goes in parentheses.
     pub expected: String,
-    /// What follows from it.
+    /// The effect on the resource.
     pub severity: Severity,
-    /// Where it was read, if it came from a text.
+    /// The source location, if the resource came from text.
     pub at: Option<Place>,
 }
 
-/// What follows from a problem.
+/// The effect of a problem on its resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Severity {
-    /// The resource, or a part that needs the field, is not served.
+    /// The resource, or the part that needs the field, is not served.
     Rejected,
-    /// Understood, but the field is not honoured here; the resource serves.
+    /// The field is valid but ignored. The resource is still served.
     NotHonoured,
 }
 
-/// A line of a text.
+/// A line in a file.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Place {
-    /// The file's name as the caller gave it.
+    /// The file name that the caller passed in.
     pub file: String,
-    /// Counted from 1.
+    /// The line number, starting at 1.
     pub line: usize,
 }
 
-/// How much of an offending value is shown.
+/// The `field`, `value` and `expected` of a problem. The caller adds the resource and the start of the field's path.
+pub(crate) type FieldError = (String, String, String);
+
+/// The maximum length of an offending value in a problem.
 const SHOWN_VALUE_CHARS: usize = 80;
 
-/// A value as a problem shows it: one line, cut short.
+/// Formats a value for a problem: truncated, with control characters replaced by spaces.
 pub(crate) fn shown(value: &str) -> String {
     let mut text: String =
         value.chars().take(SHOWN_VALUE_CHARS).map(|c| if c.is_control() { ' ' } else { c }).collect();

@@ -1,4 +1,4 @@
-//! Routes to listeners: parent references, permissions, and the hosts that both serve (Gateway API).
+//! Attaches routes to listeners by parent reference, `allowedRoutes` and hostname, as Gateway API specifies.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,17 +13,17 @@ use crate::resources::{
 use crate::schema::seconds;
 use crate::snapshot::{Attachment, HostPattern, ResourceName};
 
-/// A route and where it hangs.
+/// A route and the Gateways that it is attached to.
 #[derive(Debug)]
 pub(super) struct AttachedRoute<'a, Spec = AiGatewayRouteSpec> {
     pub(super) loaded: &'a Loaded,
     pub(super) spec: &'a Spec,
-    /// In the order of the references; none where it hangs nowhere.
+    /// In the order of the parent references. Empty if the route is not attached.
     pub(super) hangs: Vec<Hanging<'a>>,
     pub(super) created_at_s: u64,
 }
 
-/// A Gateway and the listeners of it where a route hangs.
+/// A Gateway and those of its listeners that a route is attached to.
 #[derive(Debug)]
 pub(super) struct Hanging<'a> {
     pub(super) gateway: &'a CompiledGateway,
@@ -36,7 +36,7 @@ struct Ways<'a> {
     hostnames: BTreeMap<u16, BTreeSet<&'a HostPattern>>,
 }
 
-/// Attaches every route. They come in Gateway API's order: older ones first, then by name.
+/// Attaches every AIGatewayRoute. The result is in Gateway API precedence order: oldest first, then by name.
 pub(super) fn routes<'a>(
     index: &Index<'a>,
     gateways: &'a [CompiledGateway],
@@ -49,7 +49,7 @@ pub(super) fn routes<'a>(
     routes
 }
 
-/// The same for HTTPRoutes.
+/// Attaches every HTTPRoute, ordered like [`routes`].
 pub(super) fn http_routes<'a>(
     index: &Index<'a>,
     gateways: &'a [CompiledGateway],
@@ -59,8 +59,9 @@ pub(super) fn http_routes<'a>(
     let mut routes = Vec::new();
     for route in index.http_routes.iter() {
         if index.routes.find(&route.loaded.name).is_some() {
-            // Envoy AI Gateway makes one of each AIGatewayRoute, which would lead around what that one asks for.
-            let what = "a name that no AIGatewayRoute has: that one is served, and this one is not";
+            // Envoy AI Gateway generates an HTTPRoute for each AIGatewayRoute. Serving it would bypass that route's
+            // checks.
+            let what = "a name that no AIGatewayRoute has (the AIGatewayRoute is served instead)";
             problems.push(route.loaded.not_honoured("metadata.name", what));
             continue;
         }
@@ -70,7 +71,7 @@ pub(super) fn http_routes<'a>(
     routes
 }
 
-/// The same for MCPRoutes.
+/// Attaches every MCPRoute, ordered like [`routes`].
 pub(super) fn mcp_routes<'a>(
     index: &Index<'a>,
     gateways: &'a [CompiledGateway],
@@ -83,11 +84,11 @@ pub(super) fn mcp_routes<'a>(
     routes
 }
 
-/// What every kind of route says of where it hangs.
+/// The attachment fields that all route kinds share.
 trait Hangs {
     const KIND: (&'static str, &'static str);
     fn parents(&self) -> &[ParentReference];
-    /// Whether it hangs at every Gateway that is a default.
+    /// Whether the route attaches to every default Gateway.
     fn wants_default(&self) -> bool;
     fn hosts(&self) -> &[Hostname];
 }
@@ -139,7 +140,7 @@ fn attach<'a, Spec: Hangs>(
 ) -> AttachedRoute<'a, Spec> {
     let Entry { loaded, spec } = route;
     if index.is_unguarded(&["HTTPRoute", "AIGatewayRoute"], &loaded.name) {
-        let what = "a SecurityPolicy that can be kept: the one for it has problems, and the route is not served without it";
+        let what = "a valid SecurityPolicy (the route is not served until its policy is fixed)";
         problems.push(loaded.problem("", "", what));
         let created_at_s = created(loaded);
         return AttachedRoute { loaded, spec, hangs: Vec::new(), created_at_s };
@@ -154,7 +155,8 @@ fn attach<'a, Spec: Hangs>(
             Err(what) => refused.push(loaded.problem(&field, shown(&parent.name), what)),
         }
     }
-    // One that hangs somewhere is served. An HTTPRoute has a status for each parent, this one for all together.
+    // A route with at least one attachment is served. An HTTPRoute has a status per parent, but an AI route has a
+    // single status, so its failed parents must not mark it as rejected.
     if Spec::KIND.0 == AI_GROUP && !hangs.is_empty() {
         for problem in &mut refused {
             problem.severity = Severity::NotHonoured;
@@ -162,7 +164,7 @@ fn attach<'a, Spec: Hangs>(
     }
     problems.extend(refused);
     for gateway in ways.gateways.iter().filter(|gateway| spec.wants_default() && gateway.is_default) {
-        // One that does not take this route is no default for it.
+        // A default Gateway that does not allow this route is skipped silently.
         if let Ok(places) = places_at((index, ways), (loaded, &hosts, Spec::KIND), gateway, |_| true) {
             add(&mut hangs, gateway, places);
         }
@@ -171,7 +173,7 @@ fn attach<'a, Spec: Hangs>(
         problems.push(loaded.problem(
             "spec.parentRefs",
             "none",
-            "at least one Gateway to attach to, or one with defaultScope: All; the route is not served",
+            "at least one parent, or a Gateway with defaultScope: All (the route is not served)",
         ));
     }
     AttachedRoute { loaded, spec, hangs, created_at_s: created(loaded) }
@@ -189,7 +191,7 @@ fn add<'a>(hangs: &mut Vec<Hanging<'a>>, gateway: &'a CompiledGateway, places: V
     attachments.dedup();
 }
 
-/// When the object was made; 0 where that is not known, as for files.
+/// The object's creation time in Unix seconds, or 0 if it is unknown, as for objects from files.
 pub(super) fn created(loaded: &Loaded) -> u64 {
     loaded.metadata.creation_timestamp.as_deref().and_then(seconds).unwrap_or(0)
 }
@@ -202,13 +204,13 @@ fn parent_attachments<'a>(
 ) -> Result<(&'a CompiledGateway, Vec<Attachment>), String> {
     let ParentReference { group, kind, namespace, name, section_name, port } = parent;
     if &**group != GATEWAY_GROUP || &**kind != "Gateway" {
-        return Err(format!("a Gateway of {GATEWAY_GROUP}"));
+        return Err(format!("a Gateway of group {GATEWAY_GROUP}"));
     }
     let own = loaded.name.namespace.as_str();
     let target = ResourceName::new(namespace.as_ref().map_or(own, |namespace| namespace), &**name);
     let Some(gateway) = all.gateways.iter().find(|gateway| gateway.name == target) else {
         return Err(match index.gateways.find(&target) {
-            Some(_) => format!("a Gateway that is served: {target} has problems of its own"),
+            Some(_) => format!("a valid Gateway (see the problems reported for {target})"),
             None => index.missing("Gateway", &target),
         });
     };
@@ -219,7 +221,7 @@ fn parent_attachments<'a>(
     Ok((gateway, places_at((index, all), (loaded, hosts, of), gateway, is_named)?))
 }
 
-/// Where at a Gateway a route hangs.
+/// The route's attachments to the listeners of a Gateway that `is_named` selects.
 fn places_at(
     (index, all): (&Index<'_>, &Ways<'_>),
     (loaded, hosts, of): (&Loaded, &[HostPattern], (&str, &str)),
@@ -234,11 +236,11 @@ fn places_at(
     let ways: Vec<&Way> =
         ways.into_iter().filter(|way| way.allowed.contains(index, own) && way.takes(of)).collect();
     if ways.is_empty() {
-        return Err(format!("a listener whose allowedRoutes take {}s of namespace {own}", of.1));
+        return Err(format!("a listener whose allowedRoutes accept {}s from namespace {own}", of.1));
     }
     let places: Vec<Attachment> = ways.into_iter().flat_map(|way| all.places(way, hosts)).collect();
     if places.is_empty() {
-        let what = "a listener whose hostname meets spec.hostnames, and no other listener of the port that has them for itself";
+        let what = "a listener whose hostname matches spec.hostnames (hosts of a more specific listener on the same port are excluded)";
         return Err(what.to_owned());
     }
     Ok(places)
@@ -253,7 +255,8 @@ impl<'a> Ways<'a> {
         Self { gateways, hostnames }
     }
 
-    /// The hosts that a listener and a route both serve, without those that a narrower listener of the port has for itself.
+    /// Intersects the hostnames of a listener and a route, excluding hosts of a more specific listener on the same
+    /// port.
     fn places(&self, way: &Way, hosts: &[HostPattern]) -> Vec<Attachment> {
         let own = way.listener.hostname.as_ref();
         let both: Vec<Option<HostPattern>> = match (own, hosts) {

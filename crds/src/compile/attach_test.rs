@@ -108,6 +108,6 @@ fn a_route_that_no_request_can_reach_is_told() {
         parse("in.yaml", &(GATEWAY.to_owned() + &route("r", "all", "a.example.com")), &|_| None);
     let (snapshot, problems) = compile(&loaded);
     let told: Vec<String> = problems.iter().map(ToString::to_string).collect();
-    assert!(told.len() == 1 && told[0].contains("no other listener of the port"), "{told:?}");
+    assert!(told.len() == 1 && told[0].contains("more specific listener on the same port"), "{told:?}");
     assert!(snapshot.routes.rules().is_empty());
 }

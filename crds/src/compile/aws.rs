@@ -1,4 +1,4 @@
-//! What AWSCredentials come to: a region to sign for, and keys or where the node looks for them.
+//! Compiles `AWSCredentials` into a signing region and a source of access keys.
 
 use super::certificates::{self, secret};
 use super::index::Index;
@@ -10,10 +10,10 @@ use crate::resources::{
 };
 use crate::snapshot::{Aws, AwsFederation, AwsKeys, AwsSource, Sensitive};
 
-/// The key of a Secret that holds a file of credentials.
+/// The Secret key that holds the AWS credentials file.
 const SECRET_KEY: &str = "credentials";
 
-/// None where a problem says why.
+/// Returns `None` and reports a problem if the credentials are invalid.
 pub(super) fn read(
     index: &Index<'_>,
     loaded: &Loaded,
@@ -26,7 +26,7 @@ pub(super) fn read(
         (Some(file), None) => AwsSource::Keys(of_file(index, loaded, file, problems)?),
         (None, Some(token)) => federated(index, loaded, token, problems)?,
         (Some(_), Some(_)) => {
-            let what = "no credentialsFile beside oidcExchangeToken: one of them is who signs";
+            let what = "either credentialsFile or oidcExchangeToken, not both";
             problems.push(loaded.problem("spec.awsCredentials.credentialsFile", "", what));
             return None;
         }
@@ -68,8 +68,8 @@ fn federated(
     Some(AwsSource::Federated(Box::new(AwsFederation { role_arn: aws_role_arn.clone(), client })))
 }
 
-/// The keys of `profile` in a file of credentials, as Amazon's command line writes it. What came is not told: it is
-/// secret. In a file of settings the section is called `profile NAME`.
+/// Reads the keys of `profile` from an AWS CLI credentials file, or from a config file (section `profile NAME`).
+/// Errors never quote the file, because its content is secret.
 pub fn keys(file: &str, profile: &str) -> Result<AwsKeys, String> {
     let mut found = false;
     let mut inside = false;
@@ -95,9 +95,9 @@ pub fn keys(file: &str, profile: &str) -> Result<AwsKeys, String> {
             _ => {}
         }
     }
-    let lacks = |name: &str| format!("a profile {profile} with {name}");
+    let lacks = |name: &str| format!("profile {profile} to have {name}");
     if !found {
-        return Err(format!("a file of credentials with a profile [{profile}]"));
+        return Err(format!("a credentials file with the profile [{profile}]"));
     }
     let keys = AwsKeys {
         access_key_id: id.ok_or_else(|| lacks("aws_access_key_id"))?,
@@ -109,7 +109,7 @@ pub fn keys(file: &str, profile: &str) -> Result<AwsKeys, String> {
     if fits(&keys.access_key_id) && token.into_iter().all(fits) {
         Ok(keys)
     } else {
-        Err(lacks("keys that a header can carry"))
+        Err(lacks("keys that are valid HTTP header values"))
     }
 }
 
@@ -129,7 +129,7 @@ mod tests {
             ("half",      None,                                   "aws_secret_access_key"),
             ("empty",     None,                                   "aws_access_key_id"),
             ("absent",    None,                                   "profile [absent]"),
-            ("ctl",       None,                                   "header can carry"),
+            ("ctl",       None,                                   "valid HTTP header values"),
         ];
         for (profile, expected, why) in cases {
             match (keys(file, profile), expected) {

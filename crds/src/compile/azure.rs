@@ -1,4 +1,4 @@
-//! What AzureCredentials come to: an application of Entra whose access tokens are used.
+//! Compiles `AzureCredentials` into the Microsoft Entra application that obtains access tokens.
 
 use super::certificates::{self, secret};
 use super::index::Index;
@@ -8,10 +8,10 @@ use crate::problem::{Problem, shown};
 use crate::resources::{AI_GROUP, AzureCredentials, SecretReference};
 use crate::snapshot::{AzureApp, AzureProof, Sensitive};
 
-/// The key of a Secret that holds an application's secret.
+/// The Secret key that holds the application's client secret.
 const SECRET_KEY: &str = "client-secret";
 
-/// None where a problem says why.
+/// Returns `None` and reports a problem if the credentials are invalid.
 pub(super) fn read(
     index: &Index<'_>,
     loaded: &Loaded,
@@ -21,7 +21,7 @@ pub(super) fn read(
     let AzureCredentials { client_id, tenant_id, client_secret_ref, oidc_exchange_token } = credentials?;
     let in_a_path = |name: &str| name.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c));
     if !in_a_path(tenant_id) {
-        let what = "a tenant's id or domain: letters, digits, `-`, `.` and `_`";
+        let what = "a tenant ID or domain of letters, digits, `-`, `.` and `_`";
         problems.push(loaded.problem("spec.azureCredentials.tenantID", shown(tenant_id), what));
         return None;
     }
@@ -31,7 +31,7 @@ pub(super) fn read(
             let path = "spec.azureCredentials.oidcExchangeToken";
             AzureProof::Federated(oidc::read(index, loaded, (path, exchange), problems)?)
         }
-        // The schema has said so.
+        // Schema validation already rejects these cases.
         (None, None) | (Some(_), Some(_)) => return None,
     };
     Some(AzureApp { tenant: tenant_id.clone(), client_id: client_id.clone(), proof })

@@ -1,4 +1,4 @@
-//! AIServiceBackends to backends that can be called.
+//! Compiles AIServiceBackends and InferencePools into backends.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use crate::resources::{
 };
 use crate::snapshot::{Backend, BetaFilter, Egress, ResourceName};
 
-/// A backend before it is known by which way it is reached.
+/// A backend whose egress (direct or through a proxy) is not resolved yet.
 #[derive(Debug)]
 pub(super) struct Prepared<'a> {
     name: ResourceName,
@@ -32,7 +32,7 @@ pub(super) struct Prepared<'a> {
     betas: Vec<BetaFilter>,
 }
 
-/// A backend that rules may call.
+/// A backend that route rules can use.
 #[derive(Debug)]
 pub(super) struct Usable {
     pub(super) backend: Arc<Backend>,
@@ -40,7 +40,7 @@ pub(super) struct Usable {
     pub(super) fallback: bool,
 }
 
-/// Prepares every AIServiceBackend that can be called safely; the others have problems.
+/// Prepares every AIServiceBackend and referenced InferencePool that is safe to call, and reports the others.
 pub(super) fn prepare<'a>(
     (index, sites): (&Index<'a>, &Sites<'a, '_>),
     problems: &mut Vec<Problem>,
@@ -62,7 +62,7 @@ pub(super) fn prepare<'a>(
     prepared
 }
 
-/// Those InferencePools that routes refer to: others are none of our business, nor are their pods.
+/// The InferencePools that routes refer to. Other pools and their pods are ignored.
 fn pools_of<'a>(index: &Index<'a>) -> Vec<Entry<'a, InferencePoolSpec>> {
     let mut names = BTreeSet::new();
     for route in index.routes.iter() {
@@ -79,13 +79,13 @@ pub(super) fn target(route: &Loaded, reference: &BackendRef) -> ResourceName {
     ResourceName::new(namespace, &*reference.name)
 }
 
-/// The same among backends.
+/// The name of the referenced object in the backend table.
 pub(super) fn backend_name(route: &Loaded, reference: &BackendRef) -> ResourceName {
     let target = target(route, reference);
     if reference.kind.is_some() { pool_name(&target) } else { target }
 }
 
-/// Model servers speak OpenAI's dialect.
+/// Prepares an InferencePool. Its model servers use the OpenAI dialect.
 fn of_pool<'a>(
     loaded: &'a Loaded,
     site: Site,
@@ -102,9 +102,9 @@ fn of_pool<'a>(
     Some(Prepared { name, loaded, schema, version: None, prefix: None, site, proof, edits, betas })
 }
 
-/// Said of a backend that is not called.
+/// The problem text for a backend whose BackendSecurityPolicy is invalid.
 const WITHOUT_PROOF: &str =
-    "a usable BackendSecurityPolicy: its policy has problems, and the backend is not called without it";
+    "a valid BackendSecurityPolicy (the backend is disabled until its policy is fixed)";
 
 fn prepare_one<'a>(
     sites: &Sites<'_, '_>,
@@ -129,7 +129,7 @@ fn prepare_one<'a>(
             | Schema::TypeSafe,
             Some(_),
         ) => {
-            let what = "no version: only AzureOpenAI, AWSAnthropic and GCPAnthropic have one here; a path belongs in prefix";
+            let what = "no version (only AzureOpenAI, AWSAnthropic and GCPAnthropic use it; set a path with prefix)";
             problems.push(loaded.not_honoured("spec.schema.version", what));
             None
         }
@@ -145,7 +145,7 @@ fn prepare_one<'a>(
         return None;
     }
     if lacks_project(schema, prefix.as_deref(), proof.as_ref()) {
-        let what = "a BackendSecurityPolicy of type GCPCredentials for it, which names project and region; the backend is not called without";
+        let what = "a BackendSecurityPolicy of type GCPCredentials that sets the project and region (the backend is disabled without it)";
         problems.push(loaded.problem("spec.schema.name", format!("{name:?}"), what));
         return None;
     }
@@ -162,7 +162,7 @@ fn prepare_one<'a>(
     })
 }
 
-/// The filters of the one header that has any.
+/// Compiles the filters for `anthropic-beta`, the only header whose values can be filtered.
 fn betas(
     loaded: &Loaded,
     schema: Schema,
@@ -180,7 +180,7 @@ fn betas(
         | Schema::TypeSafe => false,
     };
     if !filters.is_empty() && !has_betas {
-        let what = "no filter: only backends that speak Anthropic's dialect get anthropic-beta";
+        let what = "no filters (anthropic-beta is only sent to backends that use the Anthropic API)";
         problems.push(loaded.not_honoured("spec.headerValueFilters", what));
         return Vec::new();
     }
@@ -191,7 +191,7 @@ fn betas(
     filters.iter().map(filter).collect()
 }
 
-/// Whether a backend can't be called since nobody says in which project. By a key, Gemini can: below a prefix.
+/// Whether the backend needs a GCP project and has none. Gemini with an API key and a `prefix` needs no project.
 fn lacks_project(schema: Schema, prefix: Option<&str>, proof: Option<&Proof>) -> bool {
     let named = matches!(proof, Some(Proof::Usable { shown, .. }) if matches!(**shown, Shown::Google(_)));
     match schema {
@@ -208,7 +208,7 @@ fn lacks_project(schema: Schema, prefix: Option<&str>, proof: Option<&Proof>) ->
     }
 }
 
-/// The schema that a resource names.
+/// Converts a resource's schema name to the API schema.
 pub(super) fn spoken(name: SchemaName) -> Schema {
     match name {
         SchemaName::OpenAI => Schema::OpenAi,
@@ -225,7 +225,7 @@ pub(super) fn spoken(name: SchemaName) -> Schema {
 }
 
 impl Prepared<'_> {
-    /// Done, with the way to it.
+    /// Builds the backend with its resolved egress.
     pub(super) fn finish(self, egress: Egress) -> Usable {
         let Self { name, loaded, schema, version, prefix, site, proof, edits, betas } = self;
         let Site { endpoints, mut localities, tls, h2, fallback, picking } = site;

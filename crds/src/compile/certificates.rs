@@ -1,4 +1,4 @@
-//! What listeners prove themselves with, and how Secrets are referred to.
+//! Loads listener TLS certificates and resolves references to Secrets.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ use crate::snapshot::{ResourceName, Sensitive};
 const CHAIN: &str = "tls.crt";
 const KEY: &str = "tls.key";
 
-/// The certificates of a listener; None when it can't be opened.
+/// Loads a listener's certificates. Returns `None` if the listener must not be opened.
 pub(super) fn read(
     index: &Index<'_>,
     loaded: &Loaded,
@@ -32,13 +32,13 @@ pub(super) fn read(
         return None;
     }
     if frontend_validation.is_some() {
-        // Going on would let clients in that the operator wants checked.
-        let what = "no client certificates: they are not checked yet, and the listener is not opened without the check";
+        // Ignoring this field would admit clients that the operator wants verified.
+        let what = "no frontendValidation (client certificate validation is not supported, so the listener is not opened)";
         problems.push(loaded.problem(&format!("{path}.tls.frontendValidation"), "", what));
         return None;
     }
     if !options.is_empty() {
-        problems.push(loaded.not_honoured(&format!("{path}.tls.options"), "no options: none is known"));
+        problems.push(loaded.not_honoured(&format!("{path}.tls.options"), "no options (none are supported)"));
     }
     let mut found = Vec::new();
     for (at, reference) in certificate_refs.iter().enumerate() {
@@ -49,7 +49,7 @@ pub(super) fn read(
         }
     }
     if found.is_empty() {
-        let what = "at least one usable certificate; the listener is not opened";
+        let what = "at least one valid certificate (the listener is not opened)";
         problems.push(loaded.problem(&format!("{path}.tls.certificateRefs"), "", what));
         return None;
     }
@@ -66,7 +66,7 @@ fn certificate(
     let secret = secret(index, from, reference)?;
     if secret.spec.secret_type.as_deref() != Some("kubernetes.io/tls") {
         let what = "a Secret of type kubernetes.io/tls".to_owned();
-        // Without a certificate it is a good Secret, and the reference is the mistake.
+        // If the Secret holds no certificate, the reference is wrong, not the Secret.
         let is_meant = secret.spec.has(CHAIN);
         return Err(if is_meant { unusable(secret.loaded, "type", what, problems) } else { what });
     }
@@ -77,29 +77,29 @@ fn certificate(
         .map_err(|(name, what)| unusable(secret.loaded, &secret.spec.field(name), what, problems))
 }
 
-/// Chain and key, if a server can use them together; else which of them is at fault. What came is not told: it is secret.
+/// Parses and matches a certificate chain and private key. An error names the invalid Secret key, never its content.
 fn certified(chain_pem: &str, key_pem: &str) -> Result<CertifiedKey, (&'static str, String)> {
     let chain = CertificateDer::pem_slice_iter(chain_pem.as_bytes()).collect::<Result<Vec<_>, _>>();
     let Some(chain) = chain.ok().filter(|chain| !chain.is_empty()) else {
-        return Err((CHAIN, "certificates as PEM, the server's own first".to_owned()));
+        return Err((CHAIN, "a PEM certificate chain, server certificate first".to_owned()));
     };
     let key = PrivateKeyDer::from_pem_slice(key_pem.as_bytes())
-        .map_err(|_| (KEY, "a private key as PEM, not encrypted".to_owned()))?;
+        .map_err(|_| (KEY, "an unencrypted PEM private key".to_owned()))?;
     let key = ring::default_provider().key_provider.load_private_key(key);
-    let key = key.map_err(|error| (KEY, format!("a private key that can be used ({error})")))?;
+    let key = key.map_err(|error| (KEY, format!("a supported private key ({error})")))?;
     let certified = CertifiedKey::new(chain, key);
     match certified.keys_match() {
         Ok(()) => Ok(certified),
         Err(Error::InvalidCertificate(CertificateError::Other(_))) if holds_its_key(&certified) => {
             Ok(certified)
         }
-        Err(Error::InvalidCertificate(why)) => Err((CHAIN, format!("certificates that can be read ({why})"))),
-        Err(_) => Err((KEY, format!("the private key that belongs to the first certificate of {CHAIN}"))),
+        Err(Error::InvalidCertificate(why)) => Err((CHAIN, format!("valid certificates ({why})"))),
+        Err(_) => Err((KEY, format!("the private key that matches the first certificate in {CHAIN}"))),
     }
 }
 
-/// A certificate that rustls as a client would not trust may be what others trust: of version 1, say, as `openssl x509`
-/// makes it without extensions. To be shown to clients it need only hold the public key, as the bytes that it is.
+/// Whether the certificate contains the bytes of the public key. This accepts certificates that rustls rejects but
+/// other clients trust, such as the X.509 v1 certificates that `openssl x509` creates without extensions.
 fn holds_its_key(certified: &CertifiedKey) -> bool {
     let (Ok(certificate), Some(key)) = (certified.end_entity_cert(), certified.key.public_key()) else {
         return false;
@@ -107,7 +107,7 @@ fn holds_its_key(certified: &CertifiedKey) -> bool {
     certificate.windows(key.len()).any(|bytes| bytes == key.as_ref())
 }
 
-/// PEM certificates of authorities that clients can trust.
+/// Whether `pem` holds at least one certificate, and all of them are usable as root CAs.
 pub(super) fn are_authorities(pem: &str) -> bool {
     let mut roots = RootCertStore::empty();
     let all = CertificateDer::pem_slice_iter(pem.as_bytes())
@@ -115,7 +115,7 @@ pub(super) fn are_authorities(pem: &str) -> bool {
     all && !roots.is_empty()
 }
 
-/// The text under a key of a Secret. A fault of it is the Secret's.
+/// Reads the text under a key of a Secret. An invalid value is reported as a problem of the Secret.
 pub(super) fn text(
     secret: Entry<'_, SecretContent>,
     key: &str,
@@ -123,13 +123,13 @@ pub(super) fn text(
 ) -> Result<Sensitive, String> {
     let Entry { loaded, spec } = secret;
     spec.text(key).map_err(|why| {
-        let what = format!("a value that can be used, since others refer to it: {key} {}", why.expected());
+        let what = format!("a valid value for a key that another resource refers to ({key} {})", why.expected());
         unusable(loaded, &spec.field(key), what, problems)
     })
 }
 
-/// Content that is of no use is a problem of the resource that has it, told once, so that its own last good version can
-/// go on. Gives what those who refer to it should say.
+/// Reports invalid content once, on the resource that holds it, so that its last valid version can stay in use.
+/// Returns the `expected` text for the resources that refer to it.
 pub(super) fn unusable(
     loaded: &Loaded,
     field: &str,
@@ -140,10 +140,10 @@ pub(super) fn unusable(
     if !problems.contains(&problem) {
         problems.push(problem);
     }
-    format!("a {} that can be used: {} has problems of its own", loaded.kind, loaded.name)
+    format!("a valid {} (see the problems reported for {})", loaded.kind, loaded.name)
 }
 
-/// The Secret that is referred to, if it may be.
+/// Resolves a Secret reference. A reference to another namespace needs a ReferenceGrant.
 pub(super) fn secret<'a>(
     index: &Index<'a>,
     from: (&str, &str, &str),

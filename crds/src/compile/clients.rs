@@ -1,5 +1,5 @@
-//! ClientTrafficPolicies to bounds of what clients may send. One that asks clients for certificates closes its targets: they
-//! are not checked yet.
+//! Compiles ClientTrafficPolicies into request body limits. Client certificate validation is not supported, so a policy
+//! that requires it disables its targets.
 
 use std::collections::BTreeMap;
 
@@ -14,21 +14,21 @@ use crate::resources::{
 };
 use crate::snapshot::ResourceName;
 
-/// The largest bodies, by Gateway and, where the policy is for one, listener.
+/// Maximum request body sizes, by Gateway and optional listener name.
 #[derive(Debug, Default)]
 pub(super) struct Bounds {
     by_target: BTreeMap<(ResourceName, Option<String>), Option<u64>>,
 }
 
-/// Compiles every ClientTrafficPolicy, older ones first. Gateways that would be open to clients that were to be checked are
-/// closed in the index.
+/// Compiles every ClientTrafficPolicy, oldest first. Marks Gateways that require client certificates as disabled in the
+/// index.
 pub(super) fn compile(index: &mut Index<'_>, problems: &mut Vec<Problem>) -> Bounds {
     let mut policies: Vec<Entry<'_, ClientTrafficPolicySpec>> = index.client_policies.iter().collect();
     policies.sort_by(|a, b| (created(a.loaded), &a.loaded.name).cmp(&(created(b.loaded), &b.loaded.name)));
     let mut bounds = Bounds::default();
     for Entry { loaded, spec } in policies {
         if let Some(rejected) = RejectedPolicy::read(loaded.kind, &loaded.json) {
-            let what = "no clientValidation: clients' certificates are not checked yet, and the Gateway is not opened without it";
+            let what = "no clientValidation (client certificate validation is not supported, so the Gateway is not opened)";
             problems.push(loaded.problem("spec.tls.clientValidation", "", what));
             index.protect(&loaded.name.namespace, &rejected);
         }
@@ -41,7 +41,7 @@ pub(super) fn compile(index: &mut Index<'_>, problems: &mut Vec<Problem>) -> Bou
                 .map_err(|(part, what)| loaded.problem(&format!("{field}{part}"), shown(&target.name), what));
             match found {
                 Ok(target) if bounds.by_target.contains_key(&target) => {
-                    let what = "a target that no earlier ClientTrafficPolicy is for; the earlier one counts";
+                    let what = "a target without another ClientTrafficPolicy (the older policy applies)";
                     problems.push(loaded.problem(&field, "", what));
                 }
                 Ok(target) => _ = bounds.by_target.insert(target, bytes),
@@ -56,7 +56,7 @@ pub(super) fn compile(index: &mut Index<'_>, problems: &mut Vec<Problem>) -> Bou
 }
 
 impl Bounds {
-    /// By the listener's own policy, else by its Gateway's.
+    /// The limit from the listener's policy, or else from its Gateway's policy.
     pub(super) fn of(&self, gateway: &ResourceName, listener: &str) -> Option<u64> {
         let own = self.by_target.get(&(gateway.clone(), Some(listener.to_owned())));
         own.or_else(|| self.by_target.get(&(gateway.clone(), None))).copied().flatten()
@@ -70,7 +70,7 @@ fn found(
 ) -> Result<(ResourceName, Option<String>), (&'static str, String)> {
     let PolicyTarget { group, kind, name, section_name } = target;
     if (&**group, &**kind) != (GATEWAY_GROUP, "Gateway") {
-        return Err((".kind", format!("a Gateway of {GATEWAY_GROUP}")));
+        return Err((".kind", format!("a Gateway of group {GATEWAY_GROUP}")));
     }
     let name = ResourceName::new(&*loaded.name.namespace, &**name);
     let gateway = index.gateways.find(&name).ok_or_else(|| (".name", index.missing("Gateway", &name)))?;
@@ -86,16 +86,16 @@ fn largest(loaded: &Loaded, connection: &ClientConnection, problems: &mut Vec<Pr
     let written = buffer_limit.as_ref()?;
     let bytes = written.bytes().filter(|bytes| *bytes > 0);
     if bytes.is_none() {
-        let what = "a number of bytes above 0, such as 50Mi";
+        let what = "a size greater than 0, such as 50Mi";
         problems.push(loaded.problem("spec.connection.bufferLimit", shown(written), what));
     }
     bytes
 }
 
-/// Tells every field that is not read.
+/// Reports every field that is set but not supported.
 fn others(loaded: &Loaded, problems: &mut Vec<Problem>) {
     let spec = &loaded.json["spec"];
-    let what = "connection.bufferLimit alone: nothing else of this policy is served";
+    let what = "only connection.bufferLimit (other settings of this policy are not supported)";
     for (path, object, read) in [
         ("spec", spec, &CLIENT_FIELDS[..]),
         ("spec.connection", &spec["connection"], &[CLIENT_CONNECTION_FIELD]),

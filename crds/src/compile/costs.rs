@@ -1,4 +1,4 @@
-//! Costs as written to costs that can be evaluated; those of a route replace those of its Gateway, key by key.
+//! Compiles `llmRequestCosts`. A route's costs override its Gateway's costs with the same key.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use crate::problem::{Problem, shown};
 use crate::resources::{CostType, LlmRequestCost};
 use crate::snapshot::{Cost, Expression, Measure};
 
-/// Compiles a list of costs that stands at `path` of a resource.
+/// Compiles the list of costs at `path` in a resource.
 pub(super) fn compile(
     loaded: &Loaded,
     path: &str,
@@ -20,7 +20,7 @@ pub(super) fn compile(
         let path = format!("{path}[{index}]");
         if compiled.iter().any(|earlier| earlier.metadata_key == *metadata_key) {
             let field = format!("{path}.metadataKey");
-            let problem = loaded.not_honoured(&field, "each key once; the first counts");
+            let problem = loaded.not_honoured(&field, "a unique metadataKey (the first entry applies)");
             problems.push(Problem { value: shown(metadata_key), ..problem });
             continue;
         }
@@ -36,7 +36,7 @@ pub(super) fn compile(
                 match Expression::compile(text) {
                     Ok(expression) => Measure::Cel(Arc::new(expression)),
                     Err(error) => {
-                        let what = format!("an expression that gives a whole number: {error}");
+                        let what = format!("a CEL expression that returns an integer ({error})");
                         problems.push(loaded.problem(&format!("{path}.cel"), shown(text), what));
                         continue;
                     }
@@ -44,7 +44,7 @@ pub(super) fn compile(
             }
         };
         if *cost_type != CostType::Cel && cel.is_some() {
-            let what = "no expression: only the type CEL reads one";
+            let what = "no expression (cel is only used with type CEL)";
             problems.push(loaded.not_honoured(&format!("{path}.cel"), what));
         }
         compiled.push(Cost { metadata_key: metadata_key.clone(), measure });
@@ -52,7 +52,7 @@ pub(super) fn compile(
     compiled
 }
 
-/// A route's costs, and those of its Gateway for other keys.
+/// Returns the route's costs, plus the Gateway's costs whose keys the route does not define.
 pub(super) fn merge(own: &[Cost], of_gateway: &[Cost]) -> Vec<Cost> {
     let is_other = |cost: &&Cost| own.iter().all(|one| one.metadata_key != cost.metadata_key);
     own.iter().chain(of_gateway.iter().filter(is_other)).cloned().collect()

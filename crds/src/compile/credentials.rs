@@ -1,6 +1,6 @@
-//! BackendSecurityPolicies to credentials, by the backend that they are for.
+//! Compiles BackendSecurityPolicies into credentials, keyed by backend.
 //!
-//! A backend whose policy is not usable is never called without: the outcome says so, and the backend is left out.
+//! A backend whose policy is invalid is disabled. It is never called without credentials.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -21,27 +21,27 @@ use crate::resources::{
 };
 use crate::snapshot::{Aws, AzureApp, Credential, CredentialKind, CredentialOverride, Google, ResourceName};
 
-/// Where a request may bring an access token of Google's.
+/// The default request header for a Google access token that overrides the configured credential.
 const GOOGLE_HEADER: &str = "x-aigw-gcp-access-token";
-/// And one of Entra's.
+/// The default request header for a Microsoft Entra access token.
 const AZURE_HEADER: &str = "x-aigw-azure-access-token";
 
-/// With what the headers begin in which a request may bring keys of Amazon's: `access-key-id`, `secret-access-key` and
-/// `session-token` follow.
+/// The default prefix of the request headers for AWS keys. It is followed by `access-key-id`, `secret-access-key` or
+/// `session-token`.
 const AWS_HEADERS: &str = "x-aigw-aws-";
 
-/// What a policy comes to.
+/// A compiled BackendSecurityPolicy.
 #[derive(Clone, Debug)]
 pub(super) enum Proof {
     Usable {
         shown: Box<Shown>,
         own: Option<CredentialOverride>,
     },
-    /// The policy's problems say why.
+    /// The policy is invalid, and its problems have been reported.
     Unusable,
 }
 
-/// What an upstream is shown.
+/// The credential that authenticates the gateway to an upstream.
 #[derive(Clone, Debug)]
 pub(super) enum Shown {
     Key(Credential),
@@ -50,7 +50,7 @@ pub(super) enum Shown {
     Azure(AzureApp),
 }
 
-/// Every policy, by the backend that it is for.
+/// Compiles every policy and keys the result by target backend.
 pub(super) fn compile(index: &Index<'_>, problems: &mut Vec<Problem>) -> BTreeMap<ResourceName, Proof> {
     let unusable = index.without_credential.iter().map(|name| (name.clone(), Proof::Unusable));
     let mut by_backend: BTreeMap<ResourceName, Proof> = unusable.collect();
@@ -70,7 +70,7 @@ pub(super) fn compile(index: &Index<'_>, problems: &mut Vec<Problem>) -> BTreeMa
                 place.insert(proof.clone());
                 None
             } else {
-                Some("a backend that no earlier policy is for; the earlier one counts".to_owned())
+                Some("a backend without another BackendSecurityPolicy (the first policy applies)".to_owned())
             };
             problems.extend(complaint.map(|what| policy.loaded.problem(&field, shown(&target.name), what)));
         }
@@ -154,7 +154,7 @@ fn read_key(
     }
 }
 
-/// Err: the override can't be done, and going on without it would do what the operator did not ask for.
+/// Returns `Err` if the override is invalid and falling back to the configured credential would be wrong.
 fn read_override(
     loaded: &Loaded,
     source: Option<&CredentialSource>,
@@ -166,7 +166,7 @@ fn read_override(
     };
     if let Some(DynamicMetadata { namespace: _, key: _, fallback_to_configured }) = from_dynamic_metadata {
         let field = "spec.credentialOverride.fromDynamicMetadata";
-        let what = "fromRequestHeaders: there are no other filters here that could write metadata";
+        let what = "fromRequestHeaders instead (dynamic metadata is not supported)";
         if *fallback_to_configured {
             problems.push(loaded.not_honoured(field, what));
             return Ok(None);
@@ -180,7 +180,7 @@ fn read_override(
     let name = header.as_ref().map_or(default_header, |header| header);
     let Ok(header) = HeaderName::from_bytes(name.as_bytes()) else {
         let field = "spec.credentialOverride.fromRequestHeaders.header";
-        problems.push(loaded.problem(field, shown(name), "the name of a header"));
+        problems.push(loaded.problem(field, shown(name), "a valid header name"));
         return Err(());
     };
     Ok(Some(CredentialOverride { header, fall_back: *fallback_to_configured }))

@@ -1,5 +1,5 @@
-//! Mutations of a backend and of a route's reference to it, made one. What the route says wins; what one level both
-//! sets and removes is set.
+//! Merges the header and body mutations of a backend with those of a route's backend reference. The route takes
+//! precedence. Within one level, `set` takes precedence over `remove`.
 
 use http::{HeaderName, HeaderValue};
 use serde::de::IgnoredAny;
@@ -10,7 +10,7 @@ use crate::problem::{Problem, shown};
 use crate::resources::{BodyMutation, HeaderMutation};
 use crate::snapshot::HeaderEdits;
 
-/// The mutations of one level, checked.
+/// The validated mutations of one level: a backend, or a route's reference to it.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Edits {
     headers: HeaderEdits,
@@ -18,7 +18,7 @@ pub(super) struct Edits {
     remove_fields: Vec<String>,
 }
 
-/// Checks the mutations that stand under `path` of a resource; None when one of them can't be done.
+/// Validates the mutations under `path` in a resource. Returns `None` if any is invalid.
 pub(super) fn read(
     loaded: &Loaded,
     path: &str,
@@ -44,7 +44,7 @@ pub(super) fn read(
     (problems.len() == before).then_some(edits)
 }
 
-/// Both levels as one.
+/// Merges both levels. The route takes precedence.
 pub(super) fn merge(route: &Edits, backend: &Edits) -> (HeaderEdits, BodyEdits) {
     let (set, remove) = merge_level(
         (&route.headers.set, &route.headers.remove),
@@ -53,7 +53,7 @@ pub(super) fn merge(route: &Edits, backend: &Edits) -> (HeaderEdits, BodyEdits) 
     let headers = HeaderEdits { set, remove };
     let (set, remove) =
         merge_level((&route.set_fields, &route.remove_fields), (&backend.set_fields, &backend.remove_fields));
-    let body = BodyEdits::new(set, remove).expect("every literal was checked when it was read");
+    let body = BodyEdits::new(set, remove).expect("every JSON literal was validated in `read`");
     (headers, body)
 }
 
@@ -92,12 +92,12 @@ fn read_headers(
             (Err(_), _) => problems.push(loaded.problem(
                 &format!("{path}.set[{index}].name"),
                 shown(&header.name),
-                "the name of a header",
+                "a valid header name",
             )),
             (_, Err(_)) => problems.push(loaded.problem(
                 &format!("{path}.set[{index}].value"),
                 shown(&header.value),
-                "the value of a header: visible letters and spaces",
+                "a valid header value, without control characters",
             )),
         }
     }
@@ -107,7 +107,7 @@ fn read_headers(
             Err(_) => problems.push(loaded.problem(
                 &format!("{path}.remove[{index}]"),
                 shown(name),
-                "the name of a header",
+                "a valid header name",
             )),
         }
     }

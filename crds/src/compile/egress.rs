@@ -1,7 +1,7 @@
-//! Forward proxies: what a GatewayConfig says for all upstreams of its Gateways, and a backend for itself.
+//! Resolves forward proxies. A GatewayConfig sets one for all upstreams of its Gateways, and a backend can override it.
 //!
-//! Envoy AI Gateway knows no proxy that wants a login, so that its resource has no place for one: an annotation names the
-//! Secret. And it sends all backends the same way, which those beside the gateway can't take: an annotation sends them another.
+//! Two annotations extend Envoy AI Gateway's resources. One names a Secret, because GatewayConfig has no field for
+//! proxy authentication. The other lets a backend, such as one in the local network, bypass the Gateway's proxy.
 
 use std::collections::BTreeMap;
 
@@ -14,12 +14,12 @@ use crate::problem::{Problem, shown};
 use crate::resources::{AI_GROUP, ForwardProxy, GatewayConfigSpec, SecretReference};
 use crate::snapshot::{Egress, Login, Proxy, ResourceName};
 
-/// On a GatewayConfig: the Secret, of type kubernetes.io/basic-auth, with which the proxy lets us through.
+/// GatewayConfig annotation that names the `kubernetes.io/basic-auth` Secret for proxy authentication.
 const SECRET: &str = "tollgate.dev/forward-proxy-secret";
-/// On an AIServiceBackend: another way than the Gateway's.
+/// AIServiceBackend annotation that overrides the Gateway's proxy.
 const OWN_WAY: &str = "tollgate.dev/forward-proxy";
 
-/// The proxy of a GatewayConfig. Err: it can't be used, a problem says why, and nothing goes around it.
+/// Compiles a GatewayConfig's proxy. `Err` means that a problem was reported, and traffic must not bypass the proxy.
 pub(super) fn of_config(
     index: &Index<'_>,
     config: Entry<'_, GatewayConfigSpec>,
@@ -32,7 +32,7 @@ pub(super) fn of_config(
         if let Some(name) = name {
             problems.push(Problem {
                 value: shown(name),
-                ..loaded.not_honoured(&field, "a forwardProxy that it is for")
+                ..loaded.not_honoured(&field, "spec.forwardProxy to be set as well")
             });
         }
         return Ok(None);
@@ -61,14 +61,14 @@ fn login(
     let user = certificates::text(secret, "username", problems)?;
     let password = certificates::text(secret, "password", problems)?;
     if user.expose().contains(':') {
-        let what = "a name without a colon, which ends it in what proxies are told (RFC 7617)";
+        let what = "a user name without a colon, as Basic authentication requires (RFC 7617)";
         return Err(certificates::unusable(secret.loaded, &secret.spec.field("username"), what, problems));
     }
     Ok(Login { user: user.expose().to_owned(), password })
 }
 
-/// The way to each backend: its own, or that of the Gateways whose routes use it. Where they do not agree the first proxy
-/// counts, so that nothing goes around a proxy that someone asked for.
+/// Resolves each backend's egress from its annotation, or else from the Gateways whose routes use it. If the Gateways
+/// disagree, the first proxy applies, so that no traffic bypasses a configured proxy.
 pub(super) fn of_backends(
     routes: &[AttachedRoute<'_>],
     prepared: &BTreeMap<ResourceName, Prepared<'_>>,
@@ -78,7 +78,7 @@ pub(super) fn of_backends(
     for route in routes {
         for reference in route.spec.rules.iter().flat_map(|rule| &rule.backend_refs) {
             if reference.kind.is_some() {
-                continue; // Pods are near: proxies are for what is outside.
+                continue; // InferencePool pods are in the cluster and need no proxy.
             }
             wanted
                 .entry(target(route.loaded, reference))
@@ -98,7 +98,7 @@ pub(super) fn of_backends(
         let first = wishes.iter().find_map(|wish| (*wish).clone());
         if wishes.iter().any(|wish| **wish != first) {
             let what =
-                "Gateways that agree on the forward proxy of this backend; the first proxy counts for all";
+                "the same forward proxy on all Gateways that use this backend (the first proxy applies)";
             let problem = backend.loaded.not_honoured("", what);
             let value = first.as_ref().map(|proxy| proxy.address.clone()).unwrap_or_default();
             problems.push(Problem { value, ..problem });
@@ -115,7 +115,7 @@ fn own_way(loaded: &Loaded, problems: &mut Vec<Problem>) -> Option<Egress> {
         "environment" => Some(Egress::Surroundings),
         other => {
             let what =
-                "none, or environment for HTTPS_PROXY and NO_PROXY of the node; the Gateway's way counts";
+                "`none`, or `environment` to use HTTPS_PROXY and NO_PROXY (the Gateway's setting applies)";
             let problem = loaded.not_honoured(&format!("metadata.annotations[{OWN_WAY}]"), what);
             problems.push(Problem { value: shown(other), ..problem });
             None

@@ -1,4 +1,4 @@
-//! Where an upstream is: from a Backend of Envoy Gateway, a Service, or a plain host and port.
+//! Resolves upstream addresses from an Envoy Gateway Backend, a Service, or a plain host and port.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -16,7 +16,7 @@ use crate::resources::{
 };
 use crate::snapshot::{Endpoint, Locality, Picking, ResourceName, Roots, UpstreamTls};
 
-/// Addresses and how they are called.
+/// The endpoints of an upstream and its connection settings.
 #[derive(Clone, Debug)]
 pub(super) struct Site {
     pub(super) endpoints: Vec<Endpoint>,
@@ -28,7 +28,7 @@ pub(super) struct Site {
 }
 
 impl Site {
-    /// Called in clear text, in turn.
+    /// An upstream with default settings: plaintext and round-robin.
     pub(super) fn at(endpoints: Vec<Endpoint>) -> Self {
         Self {
             endpoints,
@@ -41,16 +41,16 @@ impl Site {
     }
 }
 
-/// Every Backend's own part, and the policies on top.
+/// Resolves backend references to upstreams and applies BackendTLSPolicies to them.
 pub(super) struct Sites<'a, 'i> {
     index: &'i Index<'a>,
     backends: BTreeMap<&'a ResourceName, Result<Site, ()>>,
     policies: BTreeMap<Target, Outcome>,
 }
 
-/// The protocols that mean HTTP/2 without asking.
+/// The `appProtocol` values that select HTTP/2 with prior knowledge.
 pub(super) const H2C: [&str; 2] = ["gateway.envoyproxy.io/h2c", "kubernetes.io/h2c"];
-/// The port on which everyone expects TLS.
+/// The standard HTTPS port.
 const TLS_PORT: u16 = 443;
 
 impl<'a, 'i> Sites<'a, 'i> {
@@ -62,7 +62,7 @@ impl<'a, 'i> Sites<'a, 'i> {
             if backend.spec.tls.is_some()
                 && policies.keys().any(|(kind, of, _)| (*kind, of) == ("Backend", name))
             {
-                let what = "no TLS of its own: a BackendTLSPolicy is for it, and counts alone";
+                let what = "no tls (the BackendTLSPolicy that targets this Backend overrides it)";
                 problems.push(backend.loaded.not_honoured("spec.tls", what));
             }
             backends.insert(name, site(index, backend, problems));
@@ -70,7 +70,7 @@ impl<'a, 'i> Sites<'a, 'i> {
         Self { index, backends, policies }
     }
 
-    /// What a backendRef at `spec.backendRef` of `loaded` leads to.
+    /// Resolves the `spec.backendRef` of an AIServiceBackend.
     pub(super) fn find(
         &self,
         loaded: &Loaded,
@@ -91,7 +91,7 @@ impl<'a, 'i> Sites<'a, 'i> {
             (ENVOY_GROUP, "Backend") => {
                 if port.is_some() {
                     problems.push(
-                        loaded.not_honoured("spec.backendRef.port", "no port: the Backend names its own"),
+                        loaded.not_honoured("spec.backendRef.port", "no port (the Backend sets its own)"),
                     );
                 }
                 self.of_backend(target)
@@ -99,12 +99,12 @@ impl<'a, 'i> Sites<'a, 'i> {
             ("", "Service") => self.of_service(&target, (*port, loaded)),
             (OWN_GROUP, "Host") => of_host(name),
             _ => Err(format!(
-                "a Backend of {ENVOY_GROUP}, a Service of the core group, or a Host of {OWN_GROUP}"
+                "a Backend of group {ENVOY_GROUP}, a Service of the core group, or a Host of group {OWN_GROUP}"
             )),
         }
     }
 
-    /// What a backendRef of an HTTPRoute leads to.
+    /// Resolves a backend reference of an HTTPRoute.
     pub(super) fn of_http(
         &self,
         loaded: &Loaded,
@@ -124,16 +124,16 @@ impl<'a, 'i> Sites<'a, 'i> {
             (POOL_GROUP, "InferencePool") => {
                 let pool = self.index.pools.find(target).ok_or_else(|| self.index.missing(kind, target))?;
                 pools::site((self.index, self), pool, problems).ok_or_else(|| {
-                    format!("an InferencePool that can be called: {target} has problems of its own")
+                    format!("a valid InferencePool (see the problems reported for {target})")
                 })
             }
             _ => Err(format!(
-                "a Service of the core group, a Backend of {ENVOY_GROUP}, or an InferencePool of {POOL_GROUP}"
+                "a Service of the core group, a Backend of group {ENVOY_GROUP}, or an InferencePool of group {POOL_GROUP}"
             )),
         }
     }
 
-    /// What a backendRef of an MCPRoute leads to.
+    /// Resolves a backend reference of an MCPRoute.
     pub(super) fn of_mcp(
         &self,
         (group, kind): (&str, &str),
@@ -143,7 +143,7 @@ impl<'a, 'i> Sites<'a, 'i> {
         match (group, kind) {
             ("", "Service") => self.of_service(target, service),
             (ENVOY_GROUP, "Backend") => self.of_backend(target.clone()),
-            _ => Err(format!("a Service of the core group, or a Backend of {ENVOY_GROUP}")),
+            _ => Err(format!("a Service of the core group, or a Backend of group {ENVOY_GROUP}")),
         }
     }
 
@@ -151,7 +151,7 @@ impl<'a, 'i> Sites<'a, 'i> {
         let site = match self.backends.get(&name) {
             None => return Err(self.index.missing("Backend", &name)),
             Some(Err(())) => {
-                return Err(format!("a Backend that can be used: {name} has problems of its own"));
+                return Err(format!("a valid Backend (see the problems reported for {name})"));
             }
             Some(Ok(site)) => site.clone(),
         };
@@ -166,25 +166,25 @@ impl<'a, 'i> Sites<'a, 'i> {
         self.with_policy(("Backend", name), &ports, site)
     }
 
-    /// The endpoints of a port of a Service, under the policy for it.
+    /// Resolves a Service port and applies its BackendTLSPolicy.
     pub(super) fn of_service(
         &self,
         name: &ResourceName,
         (port, of): (Option<u16>, &Loaded),
     ) -> Result<Site, String> {
         let Some(port) = port else {
-            return Err("a port beside the name of a Service".to_owned());
+            return Err("a port in the reference to a Service".to_owned());
         };
         let (site, section) = services::site(self.index, name, (port, of))?;
-        // Other ports have policies of their own.
+        // Policies for other ports do not apply.
         let own = [Some(section), Some(port.to_string()), None];
         let outcome =
             own.into_iter().find_map(|section| self.policies.get(&("Service", name.clone(), section)));
         self.under(("Service", name), outcome, site)
     }
 
-    /// A policy for a section counts where every address is in it (sections of a Backend are its ports); one that
-    /// covers only some of them can't be done, and the site is not used.
+    /// Applies the BackendTLSPolicy of a Backend, whose sections are its ports. A policy with a `sectionName` must
+    /// cover all endpoints. Otherwise it cannot be applied, and the Backend is not used.
     fn with_policy(
         &self,
         (kind, name): (&'static str, ResourceName),
@@ -206,14 +206,14 @@ impl<'a, 'i> Sites<'a, 'i> {
                 outcome = Some(of_section);
             } else {
                 return Err(format!(
-                    "BackendTLSPolicies of {kind} {name} without a sectionName, or with the port of all its endpoints: {section} is not"
+                    "a BackendTLSPolicy that covers all endpoints of {kind} {name} (sectionName {section} is not the port of every endpoint)"
                 ));
             }
         }
         self.under((kind, &name), outcome, site)
     }
 
-    /// A site whose policy can't be kept is not used.
+    /// Applies a policy's TLS settings. An upstream whose policy is invalid is not used.
     fn under(
         &self,
         (kind, name): (&'static str, &ResourceName),
@@ -222,18 +222,18 @@ impl<'a, 'i> Sites<'a, 'i> {
     ) -> Result<Site, String> {
         match outcome {
             _ if self.index.without_tls.contains(&(kind.to_owned(), name.clone())) => {
-                Err(format!("a BackendTLSPolicy for {kind} {name} that passes its checks"))
+                Err(format!("a valid BackendTLSPolicy for {kind} {name} (its policy was rejected)"))
             }
             None => Ok(site),
             Some(Ok(tls)) => Ok(Site { tls: Some(tls.clone()), ..site }),
             Some(Err(())) => {
-                Err(format!("a usable BackendTLSPolicy for {kind} {name}: it has problems of its own"))
+                Err(format!("a valid BackendTLSPolicy for {kind} {name} (see the problems reported for its policy)"))
             }
         }
     }
 }
 
-/// `host:port`. On the port of TLS it is called over TLS: a credential is not sent there in the clear.
+/// Parses `host:port`. Port 443 implies TLS, so that credentials are not sent to it in plaintext.
 fn of_host(address: &str) -> Result<Site, String> {
     let expected = || "host:port with a port from 1 to 65535".to_owned();
     let (host, port) = address.rsplit_once(':').ok_or_else(expected)?;
@@ -257,7 +257,7 @@ fn site(index: &Index<'_>, backend: Entry<'_, BackendSpec>, problems: &mut Vec<P
     let Entry { loaded, spec: BackendSpec { backend_type, endpoints, app_protocols, fallback, tls } } =
         backend;
     if *backend_type == BackendType::DynamicResolver {
-        let what = "Endpoints: addresses are not taken from requests";
+        let what = "Endpoints (dynamic resolution is not supported)";
         problems.push(loaded.problem("spec.type", "DynamicResolver", what));
         return Err(());
     }
@@ -269,7 +269,7 @@ fn site(index: &Index<'_>, backend: Entry<'_, BackendSpec>, problems: &mut Vec<P
         localities.push(own.or_labelled(&loaded.metadata.labels));
     }
     if found.is_empty() {
-        problems.push(loaded.problem("spec.endpoints", "", "at least one usable endpoint"));
+        problems.push(loaded.problem("spec.endpoints", "", "at least one valid endpoint"));
         return Err(());
     }
     let h2 = app_protocols.iter().any(|protocol| H2C.contains(&protocol.as_str()));
@@ -293,7 +293,7 @@ fn address(
     if hostname.is_some() {
         problems.push(
             loaded
-                .not_honoured(&format!("{path}.hostname"), "no hostname: there are no active health checks"),
+                .not_honoured(&format!("{path}.hostname"), "no hostname (there are no active health checks)"),
         );
     }
     match (fqdn, ip, unix) {

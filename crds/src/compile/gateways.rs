@@ -1,4 +1,4 @@
-//! Gateways to listeners: protocols, certificates, who may attach, and what a GatewayConfig adds.
+//! Compiles Gateways into listeners: protocols, certificates, allowed routes and GatewayConfig settings.
 
 use std::collections::BTreeMap;
 
@@ -19,14 +19,14 @@ use crate::snapshot::{Cost, Door, HostPattern, Listener, Protocol, Proxy, Resour
 /// The annotation by which a Gateway names its GatewayConfig.
 const CONFIG_ANNOTATION: &str = "aigateway.envoyproxy.io/gateway-config";
 
-/// Gateway API's word for every route that wants a default Gateway, and every Gateway that is one.
+/// The Gateway API value of a route's `useDefaultGateways` and a Gateway's `defaultScope` that enables defaulting.
 pub(super) const ALL: &str = "All";
 
-/// A Gateway that serves.
+/// A valid Gateway.
 #[derive(Debug)]
 pub(super) struct CompiledGateway {
     pub(super) name: ResourceName,
-    /// Takes the routes that name none.
+    /// Whether routes that ask for a default Gateway attach to it.
     pub(super) is_default: bool,
     pub(super) entries: Vec<Way>,
     pub(super) costs: Vec<Cost>,
@@ -37,10 +37,10 @@ pub(super) struct CompiledGateway {
 #[derive(Debug)]
 pub(super) struct Way {
     pub(super) listener: Listener,
-    /// Its number among all.
+    /// Unique across all Gateways.
     pub(super) door: Door,
     pub(super) allowed: AllowedNamespaces,
-    /// The kinds of routes that it takes, by group and name; all when empty.
+    /// The allowed route kinds as (group, kind). Empty allows all kinds.
     kinds: Vec<(String, String)>,
 }
 
@@ -53,17 +53,17 @@ pub(super) enum AllowedNamespaces {
     None,
 }
 
-/// What a GatewayConfig comes to.
+/// A compiled GatewayConfig.
 #[derive(Debug, Default)]
 struct CompiledConfig {
     costs: Vec<Cost>,
     forward_proxy: Option<Proxy>,
-    /// It names a proxy that can't be used.
+    /// The configured forward proxy is invalid.
     unusable: bool,
 }
 
 impl Way {
-    /// Whether routes of a kind may attach. An AIGatewayRoute is an HTTPRoute to those who write kinds.
+    /// Whether routes of a kind may attach. Allowing HTTPRoute also allows the AI route kinds.
     pub(super) fn takes(&self, (group, kind): (&str, &str)) -> bool {
         let is_it = |(of, one): &(String, String)| {
             (of == group && one == kind) || (of == GATEWAY_GROUP && one == "HTTPRoute")
@@ -89,7 +89,7 @@ impl AllowedNamespaces {
     }
 }
 
-/// Compiles every Gateway, older ones first: they keep what two of them want.
+/// Compiles every Gateway, oldest first. The older Gateway wins a port or hostname conflict.
 pub(super) fn compile(
     index: &Index<'_>,
     bounds: &Bounds,
@@ -125,11 +125,11 @@ fn compile_config(
     let GatewayConfigSpec { ext_proc, global_llm_request_costs, forward_proxy: _ } = config.spec;
     if let Some(ExtProc { kubernetes, metadata_forwarding_namespaces }) = ext_proc {
         if kubernetes.is_some() {
-            let what = "no container: there is no sidecar here, the gateway does the work itself";
+            let what = "no container settings (Tollgate runs no ext_proc sidecar)";
             problems.push(config.loaded.not_honoured("spec.extProc.kubernetes", what));
         }
         if !metadata_forwarding_namespaces.is_empty() {
-            let what = "no metadata: there are no other filters here";
+            let what = "no namespaces (dynamic metadata is not supported)";
             problems.push(config.loaded.not_honoured("spec.extProc.metadataForwardingNamespaces", what));
         }
     }
@@ -149,7 +149,7 @@ fn compile_gateway(
         gateway_class_name,
         listeners,
         tls,
-        // Reported, not read.
+        // `report_unsupported` reports these.
         addresses: _,
         allowed_listeners: _,
         default_scope,
@@ -158,18 +158,19 @@ fn compile_gateway(
     let loaded = gateway.loaded;
     report_unread(gateway, problems);
     if tls.as_ref().is_some_and(|tls| tls.0.get("frontend").is_some()) {
-        // Going on would let clients in that the operator wants checked.
-        let what = "no client certificates: they are not checked yet, and the Gateway is not opened without the check";
+        // Ignoring this field would admit clients that the operator wants verified.
+        let what = "no frontend TLS settings (client certificate validation is not supported, so the Gateway is not opened)";
         problems.push(loaded.problem("spec.tls.frontend", "", what));
         return None;
     }
     if index.is_unguarded(&["Gateway"], &loaded.name) {
-        let what = "a SecurityPolicy or ClientTrafficPolicy that can be kept: the one for it has problems, and the Gateway is not opened without it";
+        let what = "a valid SecurityPolicy or ClientTrafficPolicy (the Gateway is not opened until its policy is fixed)";
         problems.push(loaded.problem("", "", what));
         return None;
     }
     let class = ResourceName::new("", &**gateway_class_name);
-    // One that nobody wrote is somebody's who has no cluster to say it in; a watcher leaves such Gateways out before.
+    // An undefined class is accepted, because files need not define one. The Kubernetes watcher has already dropped
+    // Gateways with an unknown class.
     if index.classes.find(&class).is_none() && index.is_rejected("GatewayClass", &class) {
         let what = index.missing("GatewayClass", &class);
         problems.push(loaded.problem("spec.gatewayClassName", shown(gateway_class_name), what));
@@ -177,7 +178,7 @@ fn compile_gateway(
     }
     let parameters = infrastructure.as_ref().map(|Untyped(wishes)| &wishes["parametersRef"]);
     if let Some(name) = parameters.and_then(|of| missing_parameters(index, loaded, of)) {
-        let what = "an EnvoyProxy or ConfigMap that exists; the Gateway is not opened without it";
+        let what = "an existing EnvoyProxy or ConfigMap (the Gateway is not opened without it)";
         problems.push(loaded.problem("spec.infrastructure.parametersRef", shown(&name), what));
         return None;
     }
@@ -195,7 +196,8 @@ fn compile_gateway(
     Some(CompiledGateway { name: loaded.name.clone(), is_default, entries, costs, forward_proxy })
 }
 
-/// The name of parameters that an API server does not have. In files they are often left out, and mean nothing here.
+/// Returns the name in `parametersRef` if the API server has no such object. Files are not checked: they often omit the
+/// object, and it has no effect.
 fn missing_parameters(index: &Index<'_>, loaded: &Loaded, reference: &serde_json::Value) -> Option<String> {
     let name = reference["name"].as_str().filter(|_| loaded.is_of_api_server())?;
     let target = ResourceName::new(&*loaded.name.namespace, name);
@@ -213,15 +215,15 @@ fn report_unread(gateway: Entry<'_, GatewaySpec>, problems: &mut Vec<Problem>) {
         (
             "spec.addresses",
             !spec.addresses.is_empty(),
-            "no addresses: the node's settings say where it listens",
+            "no addresses (listen addresses come from the node's settings)",
         ),
         (
             "spec.infrastructure",
             spec.infrastructure.is_some(),
-            "no wishes for machines: the gateway starts none",
+            "no infrastructure settings (Tollgate does not provision infrastructure)",
         ),
-        ("spec.allowedListeners", spec.allowed_listeners.is_some(), "no ListenerSets: they are not served"),
-        ("spec.tls", spec.tls.is_some(), "TLS settings on listeners and backends"),
+        ("spec.allowedListeners", spec.allowed_listeners.is_some(), "no ListenerSets (not supported)"),
+        ("spec.tls", spec.tls.is_some(), "TLS settings on listeners and backends instead"),
     ];
     problems.extend(
         unread
@@ -243,13 +245,13 @@ fn find_config<'c>(
         problems.push(loaded.problem(
             &field,
             shown(name),
-            "the name of a usable GatewayConfig in the Gateway's namespace; the Gateway is not opened without it",
+            "the name of a valid GatewayConfig in the same namespace (the Gateway is not opened without it)",
         ));
     }
     found.filter(|config| !config.unusable).map(Some).ok_or(Unusable)
 }
 
-/// The configuration that a Gateway asks for can't be had. Going on would send its traffic around a proxy, or uncharged.
+/// The Gateway's GatewayConfig is missing or invalid. Serving without it could bypass a proxy or skip charges.
 struct Unusable;
 
 fn compile_listener(
@@ -274,7 +276,7 @@ fn compile_listener(
             problems.push(loaded.problem(
                 &format!("{path}.tls"),
                 "",
-                "tls with certificateRefs for the protocol HTTPS",
+                "tls with certificateRefs, which HTTPS requires",
             ));
             return None;
         }
@@ -285,7 +287,7 @@ fn compile_listener(
     for (number, (group, kind)) in kinds.iter().enumerate() {
         if ![(GATEWAY_GROUP, "HTTPRoute"), (AI_GROUP, "AIGatewayRoute")].contains(&(group, kind)) {
             let field = format!("{path}.allowedRoutes.kinds[{number}]");
-            let what = format!("HTTPRoute of {GATEWAY_GROUP}, or AIGatewayRoute of {AI_GROUP}");
+            let what = format!("HTTPRoute of group {GATEWAY_GROUP}, or AIGatewayRoute of group {AI_GROUP}");
             problems.push(loaded.problem(&field, format!("{kind} of {group}"), what));
         }
     }
@@ -320,13 +322,14 @@ fn select(
         Ok(selector) => AllowedNamespaces::Selected(selector),
         Err(error) => {
             let field = format!("{path}.allowedRoutes.namespaces.selector");
-            problems.push(loaded.problem(&field, "", format!("matchLabels and matchExpressions: {error}")));
+            problems.push(loaded.problem(&field, "", format!("a valid label selector ({error})")));
             AllowedNamespaces::None
         }
     }
 }
 
-/// One port speaks one protocol, and a port and host belong to one listener, over all Gateways.
+/// Detects listener conflicts across all Gateways: a port has one protocol, and a port and hostname have one listener.
+/// The node derives Gateway status conditions from the first and last words of these problem texts.
 #[derive(Default)]
 struct Taken {
     protocols: BTreeMap<u16, Protocol>,
@@ -344,14 +347,14 @@ impl Taken {
         let Listener { port, protocol, hostname, name, .. } = listener;
         let speaks = self.protocols.entry(*port).or_insert(*protocol);
         if speaks != protocol {
-            let what = format!("the protocol {speaks} on port {port}, as an earlier listener has it");
+            let what = format!("the protocol {speaks}, which an earlier listener uses on port {port}");
             problems.push(loaded.problem("spec.listeners", format!("{protocol} of listener {name}"), what));
             return false;
         }
         if let Some(other) = self.hosts.get(&(*port, hostname.clone())) {
             let whose = if *other == loaded.name { String::new() } else { format!(" of Gateway {other}") };
             let what =
-                format!("another port or hostname than an earlier listener's{whose} for listener {name}");
+                format!("another port or hostname than an earlier listener{whose} uses, for listener {name}");
             problems.push(loaded.problem("spec.listeners", format!("port {port}"), what));
             return false;
         }

@@ -1,4 +1,4 @@
-//! What GCPCredentials come to: a project, a region, and the account whose access tokens are used.
+//! Compiles `GCPCredentials` into a project, a region and the account that obtains access tokens.
 
 use rustls::crypto::ring::sign::RsaSigningKey;
 use rustls::pki_types::PrivateKeyDer;
@@ -15,13 +15,13 @@ use crate::resources::{
 };
 use crate::snapshot::{Google, GoogleAccount, GoogleFederation, Sensitive, ServiceAccount};
 
-/// The key of a Secret that holds an account's key file.
+/// The Secret key that holds the service account key file.
 const SECRET_KEY: &str = "service_account.json";
 
-/// Where tokens are had if the file does not say.
+/// The token endpoint for a key file that has no `token_uri`.
 const TOKEN_URI: &str = "https://oauth2.googleapis.com/token";
 
-/// A key file of Google's, as far as it is used. It has more members.
+/// The fields of a Google service account key file that Tollgate uses.
 #[derive(Deserialize)]
 struct KeyFile {
     r#type: String,
@@ -31,7 +31,7 @@ struct KeyFile {
     token_uri: Option<String>,
 }
 
-/// None where a problem says why.
+/// Returns `None` and reports a problem if the credentials are invalid.
 pub(super) fn read(
     index: &Index<'_>,
     loaded: &Loaded,
@@ -91,7 +91,7 @@ fn federation(
     let service_account = match service_account_impersonation {
         None => None,
         Some(ServiceAccountImpersonation { service_account_name: name }) => {
-            // The name alone is of the project's own accounts.
+            // A name without a domain refers to an account in the same project.
             let address = if name.contains('@') {
                 name.clone()
             } else {
@@ -102,7 +102,7 @@ fn federation(
                 problems.push(loaded.problem(
                     &field,
                     shown(name),
-                    "the name or address of a service account",
+                    "the name or email address of a service account",
                 ));
                 return None;
             }
@@ -115,11 +115,11 @@ fn federation(
     Some(GoogleFederation { audience, client, service_account })
 }
 
-/// The account of a key file. What came is not told: it is secret.
+/// Parses a service account key file. Errors never quote the file, because its content is secret.
 pub fn account(file: &str) -> Result<ServiceAccount, String> {
     let file: KeyFile = serde_json::from_str(file).map_err(|error| {
         let place = format!("line {}, column {}", error.line(), error.column());
-        format!("a key file of a service account, in JSON; it can't be read at {place}")
+        format!("a service account key file in JSON (parse error at {place})")
     })?;
     let KeyFile { r#type, client_email, private_key, private_key_id, token_uri } = file;
     if r#type != "service_account" {
@@ -127,7 +127,7 @@ pub fn account(file: &str) -> Result<ServiceAccount, String> {
     }
     let key = PrivateKeyDer::from_pem_slice(private_key.as_bytes());
     if !key.is_ok_and(|key| matches!(key, PrivateKeyDer::Pkcs8(_)) && RsaSigningKey::new(&key).is_ok()) {
-        return Err("a private_key of RSA, in PEM as PKCS #8".to_owned());
+        return Err("an RSA private_key in PKCS #8 PEM format".to_owned());
     }
     let token_uri = token_uri.unwrap_or_else(|| TOKEN_URI.to_owned());
     if !oidc::is_http(&token_uri) {

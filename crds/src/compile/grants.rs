@@ -1,4 +1,4 @@
-//! Who may refer across namespaces (Gateway API, ReferenceGrant): the namespace that is referred to says so.
+//! Checks cross-namespace references. The target namespace must allow them with a Gateway API ReferenceGrant.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +6,7 @@ use crate::load::Loaded;
 use crate::resources::ReferenceGrantSpec;
 use crate::snapshot::ResourceName;
 
-/// All grants.
+/// All ReferenceGrants.
 #[derive(Debug, Default)]
 pub(super) struct Grants<'a> {
     grants: Vec<(&'a str, &'a ReferenceGrantSpec)>,
@@ -16,15 +16,15 @@ pub(super) struct Grants<'a> {
 /// A reference from one object to another.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Reference<'a> {
-    /// Group, kind and namespace of the object that refers.
+    /// Group, kind and namespace of the referring object.
     pub(super) from: (&'a str, &'a str, &'a str),
-    /// Group and kind of the object referred to.
+    /// Group and kind of the target.
     pub(super) to: (&'a str, &'a str),
     pub(super) target: &'a ResourceName,
 }
 
 impl<'a> Grants<'a> {
-    /// False when the name is taken.
+    /// Returns false if a grant with this name already exists.
     pub(super) fn add(&mut self, loaded: &'a Loaded, spec: &'a ReferenceGrantSpec) -> bool {
         let fresh = self.names.insert(&loaded.name);
         if fresh {
@@ -33,7 +33,7 @@ impl<'a> Grants<'a> {
         fresh
     }
 
-    /// True inside one namespace, and where a grant in the target's namespace says so.
+    /// Whether the reference stays in one namespace, or a grant in the target's namespace allows it.
     pub(super) fn permit(&self, reference: Reference<'_>) -> bool {
         let Reference { from: (group, kind, namespace), to, target } = reference;
         if namespace == target.namespace {
@@ -53,11 +53,11 @@ impl<'a> Grants<'a> {
         )
     }
 
-    /// What would have to be there.
+    /// The `expected` text that describes the missing grant.
     pub(super) fn wanted(reference: Reference<'_>) -> String {
         let Reference { from: (_, kind, namespace), to, target } = reference;
         format!(
-            "a ReferenceGrant in namespace {} that lets {kind} of namespace {namespace} refer to {} {}",
+            "a ReferenceGrant in namespace {} that allows a reference from {kind} in namespace {namespace} to {} {}",
             target.namespace, to.1, target.name
         )
     }

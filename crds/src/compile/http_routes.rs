@@ -1,5 +1,5 @@
-//! HTTPRoutes: requests that are passed on as they are. A rule that can't be kept whole answers with an error, as Gateway API
-//! has it: another one must not take its requests instead.
+//! Compiles HTTPRoutes, whose requests are proxied without translation. As Gateway API requires, an invalid rule
+//! responds with an error, so that its requests do not fall through to another rule.
 
 mod filters;
 
@@ -13,7 +13,7 @@ use super::endpoints::{Site, Sites};
 use super::rules::{read_header, read_timeouts};
 use super::security::Guards;
 use crate::load::Loaded;
-use crate::problem::{Problem, shown};
+use crate::problem::{FieldError, Problem, shown};
 use crate::resources::{
     HeaderMatchType, HttpBackendRef, HttpRouteMatch, HttpRouteRule, HttpRouteSpec, PathMatchText,
     PathMatchType, QueryMatchText,
@@ -24,13 +24,13 @@ use crate::snapshot::{
 };
 use filters::Filters;
 
-/// What routes are compiled against.
+/// The inputs for compiling HTTPRoutes.
 pub(super) struct Context<'a, 'i> {
     pub(super) sites: &'i Sites<'a, 'i>,
     pub(super) guards: &'i Guards,
 }
 
-/// What came of them.
+/// Collects the HTTP table entries and backends of HTTPRoutes and MCPRoutes.
 #[derive(Default)]
 pub(super) struct Http {
     entries: Vec<NewHttpEntry>,
@@ -38,12 +38,12 @@ pub(super) struct Http {
 }
 
 impl Http {
-    /// A match of a rule that another kind of route has here.
+    /// Adds an entry for another route kind.
     pub(super) fn add(&mut self, entry: NewHttpEntry) {
         self.entries.push(entry);
     }
 
-    /// The backend of this name, made where it is new.
+    /// Returns the backend with this name, creating it on first use.
     pub(super) fn backend(
         &mut self,
         name: ResourceName,
@@ -52,13 +52,13 @@ impl Http {
         Arc::clone(self.backends.entry(name.clone()).or_insert_with(|| Arc::new(make(name))))
     }
 
-    /// The table, and whom it calls.
+    /// Returns the table and the backends that it uses.
     pub(super) fn finish(self) -> (HttpTable, impl Iterator<Item = Arc<Backend>>) {
         (HttpTable::new(self.entries), self.backends.into_values())
     }
 }
 
-/// Compiles a route's rules. Their numbers are those of all rules: budgets know them.
+/// Compiles a route's rules. All route kinds share one sequence of rule indexes, which budgets refer to.
 pub(super) fn compile(
     context: &Context<'_, '_>,
     route: &AttachedRoute<'_, HttpRouteSpec>,
@@ -74,7 +74,7 @@ pub(super) fn compile(
             rule;
         let unread = [("retry", retry.is_some()), ("sessionPersistence", session_persistence.is_some())];
         for (field, _) in unread.iter().filter(|(_, is_set)| *is_set) {
-            let what = "nothing: what is passed on is sent once, to any backend";
+            let what = "no value (HTTPRoutes support neither retries nor session persistence)";
             problems.push(loaded.not_honoured(&format!("{path}.{field}"), what));
         }
         let conditions = read_matches(loaded, (&path, matches), problems);
@@ -147,13 +147,13 @@ fn candidate(
     let filters = Filters::read(loaded, (path, filters), problems);
     let (site, Filters { changes, host, path: other_path, redirect }) = (site.ok()?, filters?);
     if host.is_some() || other_path.is_some() || redirect.is_some() {
-        let what = "changes of headers: rewrites and redirects are the rule's, for all of its backends";
+        let what = "only header modifiers (set rewrites and redirects on the rule)";
         problems.push(loaded.not_honoured(&format!("{path}.filters"), what));
     }
     if *weight == 0 {
         return None;
     }
-    // An AIServiceBackend may have its name.
+    // Prefix the kind, because an AIServiceBackend may have the same name.
     let port = port.map_or_else(String::new, |port| format!(":{port}"));
     let name = format!("{}/{}{port}", kind.to_ascii_lowercase(), target.name);
     let name = ResourceName::new(target.namespace, name);
@@ -169,12 +169,12 @@ fn candidate(
     Some((candidate, changes))
 }
 
-/// What is called there as it is.
+/// Builds a backend that receives requests without translation or credentials.
 pub(super) fn backend(name: ResourceName, site: Site) -> Backend {
     let Site { endpoints, localities, tls, h2, fallback: _, picking } = site;
     Backend {
         name,
-        // Nobody translates for it.
+        // Unused, because requests are not translated.
         schema: tollgate_api::endpoint::Schema::OpenAi,
         version: None,
         prefix: None,
@@ -193,7 +193,7 @@ pub(super) fn backend(name: ResourceName, site: Site) -> Backend {
     }
 }
 
-/// Every match that can be read; a rule without matches takes everything.
+/// Compiles the valid matches. A rule without matches applies to every request.
 fn read_matches(
     loaded: &Loaded,
     (path, matches): (&str, &[HttpRouteMatch]),
@@ -212,10 +212,7 @@ fn read_matches(
     matches.iter().enumerate().filter_map(read).collect()
 }
 
-/// What is wrong: field, value, and what was expected.
-type Fault = (String, String, String);
-
-fn read_match(written: &HttpRouteMatch) -> Result<HttpMatch, Fault> {
+fn read_match(written: &HttpRouteMatch) -> Result<HttpMatch, FieldError> {
     let HttpRouteMatch { path, headers, query_params, method } = written;
     let path = match path {
         None => PathCondition::Prefix(String::new()),
@@ -253,7 +250,7 @@ fn read_match(written: &HttpRouteMatch) -> Result<HttpMatch, Fault> {
     }
     let method = method.as_ref().map(|method| {
         let read = Method::from_bytes(method.as_bytes());
-        read.map_err(|_| ("method".to_owned(), method.clone(), "a method of HTTP".to_owned()))
+        read.map_err(|_| ("method".to_owned(), method.clone(), "a valid HTTP method".to_owned()))
     });
     Ok(HttpMatch { path, method: method.transpose()?, headers: conditions, query })
 }

@@ -1,4 +1,4 @@
-//! All resources by kind and name. The first of a name counts; later ones are problems.
+//! Indexes all resources by kind and name. The first resource with a name is used, and duplicates are reported.
 
 use std::borrow::Borrow;
 use std::cell::RefCell;
@@ -32,7 +32,7 @@ impl<T> Clone for Entry<'_, T> {
 
 impl<T> Copy for Entry<'_, T> {}
 
-/// Resources of one kind: found by name, walked in the order in which they came.
+/// The resources of one kind, with lookup by name and iteration in input order.
 #[derive(Debug)]
 pub(super) struct Entries<'a, T> {
     in_order: Vec<Entry<'a, T>>,
@@ -55,11 +55,11 @@ pub(super) struct Index<'a> {
     secrets: Entries<'a, SecretContent>,
     config_maps: Entries<'a, ConfigMapContent>,
     services: Entries<'a, ServiceSpec>,
-    /// By the name of their Service.
+    /// Keyed by the name of their Service.
     slices: BTreeMap<ResourceName, Vec<&'a EndpointSliceContent>>,
     namespaces: Entries<'a, NamespaceContent>,
     pods: Entries<'a, PodContent>,
-    /// Of those above, what was looked for.
+    /// The Secrets, ConfigMaps, Services, slices, namespaces and pods that were looked up.
     referred: RefCell<Referred>,
     pub(super) pools: Entries<'a, InferencePoolSpec>,
     pub(super) traffic_policies: Entries<'a, BackendTrafficPolicySpec>,
@@ -70,18 +70,18 @@ pub(super) struct Index<'a> {
     pub(super) quota_policies: Entries<'a, QuotaPolicySpec>,
     pub(super) consumers: Entries<'a, ConsumerSpec>,
     pub(super) budgets: Entries<'a, BudgetSpec>,
-    /// Those that were rejected.
+    /// Budgets that failed validation.
     pub(super) unread_budgets: Vec<&'a Loaded>,
     pub(super) price_lists: Entries<'a, PriceListSpec>,
     pub(super) grants: Grants<'a>,
-    /// Of the kinds above, by kind: written, and not of use.
+    /// The kind and name of each resource that failed validation.
     rejected: BTreeSet<(&'a str, &'a ResourceName)>,
-    /// AIServiceBackends whose credential was rejected.
+    /// Backends whose BackendSecurityPolicy was rejected.
     pub(super) without_credential: BTreeSet<ResourceName>,
-    /// Backends and Services, by kind, whose TLS was rejected.
+    /// The kind and name of each Backend or Service whose BackendTLSPolicy was rejected.
     pub(super) without_tls: BTreeSet<(String, ResourceName)>,
-    /// Gateways and routes whose callers were to be checked in a way that is not served, by kind and name; everything in
-    /// a namespace where both are empty.
+    /// The kind and name of each Gateway or route whose access policy cannot be enforced. An empty kind and name cover
+    /// the whole namespace.
     without_access: BTreeSet<(String, ResourceName)>,
 }
 
@@ -110,7 +110,7 @@ impl<'a> Index<'a> {
                 Resource::BackendTrafficPolicy(spec) => index.traffic_policies.add(loaded, spec),
                 Resource::ClientTrafficPolicy(spec) => index.client_policies.add(loaded, spec),
                 Resource::EnvoyProxy(spec) => {
-                    problems.push(loaded.not_honoured("spec", "nothing: no Envoy is run here"));
+                    problems.push(loaded.not_honoured("spec", "no settings (Tollgate does not run Envoy)"));
                     index.envoy_proxies.add(loaded, spec)
                 }
                 Resource::ExtensionPolicy(spec) => index.extension_policies.add(loaded, spec),
@@ -132,34 +132,34 @@ impl<'a> Index<'a> {
                 }
             };
             if !fresh {
-                let what = "a name that no earlier resource of the kind has; the earlier one counts";
+                let what = "a name that is unique for this kind (the first resource is used)";
                 problems.push(loaded.problem("metadata.name", loaded.name.to_string(), what));
             }
         }
         for class in index.classes.iter() {
-            // Every controllerName is taken as ours; the description is for people.
+            // Any `controllerName` is accepted, and `description` is informational.
             let GatewayClassSpec { controller_name: _, parameters_ref, description: _ } = class.spec;
             if parameters_ref.is_some() {
-                let what = "no parameters: a class has none here";
+                let what = "no parametersRef (GatewayClass parameters are not supported)";
                 problems.push(class.loaded.not_honoured("spec.parametersRef", what));
             }
         }
         index
     }
 
-    /// The Secret of that name, or what to say of the reference.
+    /// Finds a Secret. An error is the `expected` text for the reference.
     pub(super) fn secret(&self, name: &ResourceName) -> Result<Entry<'a, SecretContent>, String> {
         self.note("Secret", name);
         self.secrets.find(name).ok_or_else(|| self.missing("Secret", name))
     }
 
-    /// The ConfigMap of that name, or what to say of the reference.
+    /// Finds a ConfigMap. An error is the `expected` text for the reference.
     pub(super) fn config_map(&self, name: &ResourceName) -> Result<Entry<'a, ConfigMapContent>, String> {
         self.note("ConfigMap", name);
         self.config_maps.find(name).ok_or_else(|| self.missing("ConfigMap", name))
     }
 
-    /// The Service of that name with its slices. None: it is not known, as outside of Kubernetes.
+    /// Finds a Service and its EndpointSlices. Returns `None` for an unknown Service, as is usual outside Kubernetes.
     pub(super) fn service(
         &self,
         name: &ResourceName,
@@ -170,12 +170,12 @@ impl<'a> Index<'a> {
         Some((service, self.slices.get(name).map_or(&[], Vec::as_slice)))
     }
 
-    /// Whether Services can be looked into: an API server has one for itself.
+    /// Whether Services are visible, judged by `default/kubernetes`, which every API server has.
     pub(super) fn shows_services(&self) -> bool {
         self.service(&ResourceName::new("default", "kubernetes")).is_some()
     }
 
-    /// The labels of a namespace. Every one has its name; of those that nobody wrote no other is known.
+    /// The labels of a namespace. An undefined namespace has only its name label.
     pub(super) fn labels_of(&self, namespace: &str) -> BTreeMap<String, String> {
         let name = ResourceName::new("", namespace);
         self.note("Namespace", &name);
@@ -185,7 +185,7 @@ impl<'a> Index<'a> {
         labels
     }
 
-    /// Address and labels of the pods of a namespace that have these labels and are ready.
+    /// The address and labels of each ready pod in the namespace that matches `labels`.
     pub(super) fn ready_pods(
         &self,
         namespace: &str,
@@ -198,7 +198,7 @@ impl<'a> Index<'a> {
         of_it.filter_map(|pod| Some((pod.spec.ready()?, &pod.loaded.metadata.labels))).collect()
     }
 
-    /// The names that the rules of a route have, of whichever kind it is. None: there is none of that name.
+    /// The rule names of an AIGatewayRoute or HTTPRoute, or `None` if the route does not exist.
     pub(super) fn rule_names(&self, route: &ResourceName) -> Option<Vec<&'a str>> {
         if let Some(route) = self.routes.find(route) {
             return Some(route.spec.rules.iter().filter_map(|rule| rule.name.as_deref()).collect());
@@ -211,7 +211,7 @@ impl<'a> Index<'a> {
         self.referred.borrow_mut().note(kind, name);
     }
 
-    /// Names of slices mean nothing.
+    /// Indexes a slice by its Service. The slice's own name is not used, so it never conflicts.
     fn add_slice(&mut self, loaded: &Loaded, slice: &'a EndpointSliceContent) -> bool {
         if let Some(service) = loaded.metadata.labels.get(SERVICE_LABEL) {
             let service = ResourceName::new(&*loaded.name.namespace, service);
@@ -220,44 +220,43 @@ impl<'a> Index<'a> {
         true
     }
 
-    /// What was looked for of kinds that mean nothing by themselves.
+    /// The lookups of kinds that matter only when another resource refers to them.
     pub(super) fn into_referred(self) -> Referred {
         self.referred.into_inner()
     }
 
-    /// What to say of a reference to a resource that was not found.
+    /// The `expected` text for a reference to a resource that is missing or was rejected.
     pub(super) fn missing(&self, kind: &str, name: &ResourceName) -> String {
-        let article = if kind.starts_with(['A', 'I']) { "an" } else { "a" };
         if self.rejected.contains(&(kind, name)) {
-            format!("{article} {kind} that can be used: {name} was rejected, see its problem")
+            format!("a valid {kind} (see the problems reported for {name})")
         } else {
             let key = PROVIDERS.iter().find(|(known, _)| kind == "AIServiceBackend" && name.name == *known);
-            let hint = key.map(|(_, key)| format!("; {key} in the node's environment would make it"));
-            format!("{article} {kind} that exists: {name} does not{}", hint.unwrap_or_default())
+            let hint = key.map(|(_, key)| format!("; set {key} in the node's environment to create it"));
+            format!("an existing {kind} ({name} was not found{})", hint.unwrap_or_default())
         }
     }
 
-    /// Whether this one was written and is of no use.
+    /// Whether this resource is defined but failed validation.
     pub(super) fn is_rejected(&self, kind: &str, name: &ResourceName) -> bool {
         self.rejected.iter().any(|(rejected, one)| *rejected == kind && *one == name)
     }
 
-    /// Whether one of this kind was written that is of no use.
+    /// Whether any resource of this kind failed validation.
     pub(super) fn has_rejected(&self, kind: &str) -> bool {
         self.rejected.iter().any(|(rejected, _)| *rejected == kind)
     }
 
-    /// Whether a check of callers was asked for that is not done here.
+    /// Whether the resource has an access policy that cannot be enforced.
     pub(super) fn is_unguarded(&self, kinds: &[&str], name: &ResourceName) -> bool {
         let everything = (String::new(), ResourceName::new(&*name.namespace, ""));
         let named = |kind: &&str| self.without_access.contains(&((*kind).to_owned(), name.clone()));
         self.without_access.contains(&everything) || kinds.iter().any(named)
     }
 
-    /// Leaves out what a policy that can't be kept was to protect.
+    /// Disables the targets of a policy that cannot be enforced.
     pub(super) fn protect(&mut self, namespace: &str, policy: &RejectedPolicy) {
         if policy.kind == Protection::Access && policy.targets.is_empty() {
-            // By selector, or not readable: it may mean any of them.
+            // The targets are selectors or unreadable, so they could be anything in the namespace.
             self.without_access.insert((String::new(), ResourceName::new(namespace, "")));
         }
         for (kind, name) in &policy.targets {
@@ -274,10 +273,10 @@ impl<'a> Index<'a> {
     }
 }
 
-/// The label that every namespace carries by itself: its name.
+/// The label that Kubernetes sets to the name of each namespace.
 const NAME_LABEL: &str = "kubernetes.io/metadata.name";
 
-/// Backends that a node makes of its environment where a file names them and nobody wrote them, and what they need there.
+/// Backends that a node creates when a file refers to them without defining them, and the variable that each needs.
 const PROVIDERS: [(&str, &str); 4] = [
     ("openai", "OPENAI_API_KEY"),
     ("azure-openai", "AZURE_OPENAI_API_KEY"),
@@ -285,7 +284,7 @@ const PROVIDERS: [(&str, &str); 4] = [
     ("gemini", "GEMINI_API_KEY"),
 ];
 
-/// How an InferencePool is called among backends, where an AIServiceBackend may have its name.
+/// The backend name of an InferencePool. The prefix avoids a conflict with an AIServiceBackend of the same name.
 pub(super) fn pool_name(pool: &ResourceName) -> ResourceName {
     ResourceName::new(&*pool.namespace, format!("inferencepool/{}", pool.name))
 }
@@ -297,7 +296,7 @@ impl<T> Default for Entries<'_, T> {
 }
 
 impl<'a, T> Entries<'a, T> {
-    /// False when the name is taken.
+    /// Returns false if a resource with this name already exists.
     fn add(&mut self, loaded: &'a Loaded, spec: &'a T) -> bool {
         if self.by_name.contains_key(&loaded.name) {
             return false;

@@ -1,5 +1,5 @@
-//! The API keys of a backend's Secret: `apiKey`, and where one is not enough `apiKey-2`, `apiKey-3` and so on. Whoever knows only
-//! the first, as Envoy AI Gateway does, goes on with that.
+//! Reads the API keys in a backend's Secret: `apiKey`, and optionally `apiKey-2`, `apiKey-3` and so on. Envoy AI
+//! Gateway reads only `apiKey`, so the same Secret works with both gateways.
 
 use http::HeaderValue;
 
@@ -9,12 +9,12 @@ use crate::problem::Problem;
 use crate::resources::SecretContent;
 use crate::snapshot::ApiKey;
 
-/// The key of a Secret that holds an API key.
+/// The Secret key that holds the first API key.
 const FIRST: &str = "apiKey";
-/// What those of further ones begin with.
+/// The prefix of the Secret keys that hold additional API keys.
 const FURTHER: &str = "apiKey-";
 
-/// All keys of a Secret, in the order of their numbers. An error is what to say of the reference.
+/// Reads all API keys of a Secret in numeric order. An error is the `expected` text for the reference.
 pub(super) fn read(
     secret: Entry<'_, SecretContent>,
     problems: &mut Vec<Problem>,
@@ -22,10 +22,10 @@ pub(super) fn read(
     let mut names = vec![(1, FIRST)];
     for name in secret.spec.keys() {
         let Some(rest) = name.strip_prefix(FURTHER) else { continue };
-        // Not `+2`, `02` and the like: a number has one name.
+        // Accept only the canonical spelling of a number, not `+2` or `02`.
         let number = rest.parse::<u32>().ok().filter(|number| *number > 1 && number.to_string() == rest);
         let Some(number) = number else {
-            let what = "a further key by the name of apiKey-2, apiKey-3 and so on";
+            let what = "additional keys to be named apiKey-2, apiKey-3 and so on";
             let problem = secret.loaded.not_honoured(&secret.spec.field(name), what);
             if !problems.contains(&problem) {
                 problems.push(problem);
@@ -39,11 +39,11 @@ pub(super) fn read(
     for (number, name) in names {
         let key = certificates::text(secret, name, problems)?;
         let what = if key.expose().contains('\n') {
-            "one key: further ones stand under apiKey-2, apiKey-3 and so on"
+            "a single key (put additional keys in apiKey-2, apiKey-3 and so on)"
         } else if HeaderValue::from_str(key.expose()).is_err() {
-            "a key without letters that no header can carry"
+            "a key that is a valid HTTP header value"
         } else if keys.iter().any(|known| known.secret == key) {
-            "a key that no earlier one is: one key twice has no higher limit"
+            "a unique key (repeating a key does not raise its rate limit)"
         } else {
             keys.push(ApiKey { number, secret: key });
             continue;

@@ -1,12 +1,12 @@
-//! From resources to one snapshot: references resolved, permissions checked, defaults applied, everything indexed.
+//! Compiles resources into one snapshot: resolves references, checks permissions, applies defaults and builds indexes.
 //!
 //! ```text
 //! index ─▶ security ─▶ clients ─▶ gateways ─▶ attach (routes to listeners) ─┐
 //!      └─▶ credentials, tls ─▶ backends ─────────────┴─▶ rules ─▶ quota ─▶ Snapshot
 //! ```
 //!
-//! Each step takes what the one before made and adds to one list of problems. What can't be made safe is left out: a
-//! backend whose credential or TLS is not usable is called by nobody, a route that is not allowed attaches nowhere.
+//! Each step uses the output of earlier steps and appends to one list of problems. Anything unsafe is left out: a
+//! backend with invalid credentials or TLS is disabled, and a route that no listener allows is not attached.
 
 mod attach;
 mod aws;
@@ -55,11 +55,11 @@ use http_routes::Http;
 use index::Index;
 use trying::Policies;
 
-/// Compiles resources into a snapshot. Never fails as a whole; the same resources in the same order give the same
-/// snapshot and the same problems.
+/// Compiles resources into a snapshot. It never fails: errors are returned as problems. The same resources in the same
+/// order give the same snapshot and problems.
 ///
-/// From files any GatewayClass is taken as ours, whatever its controllerName; a watcher that sees classes of others
-/// leaves those out before.
+/// Every GatewayClass is accepted, whatever its `controllerName`. The Kubernetes watcher must first filter out the
+/// classes of other controllers.
 pub fn compile<L: Borrow<Loaded>>(resources: &[L]) -> (Snapshot, Vec<Problem>) {
     let mut problems = Vec::new();
     let mut index = Index::new(resources, &mut problems);

@@ -1,4 +1,4 @@
-//! What an `oidcExchangeToken` comes to: a client of an OpenID provider, whose tokens a cloud takes for its identity.
+//! Compiles an `oidcExchangeToken` into an OIDC client whose tokens a cloud provider exchanges for its own credentials.
 
 use http::Uri;
 
@@ -9,12 +9,12 @@ use crate::problem::{Problem, shown};
 use crate::resources::{AI_GROUP, Oidc, OidcExchangeToken, OidcProvider};
 use crate::snapshot::OidcClient;
 
-/// The key of a Secret that holds a client's secret, as Envoy Gateway has it.
+/// The Secret key that holds the client secret, as in Envoy Gateway.
 const SECRET_KEY: &str = "client-secret";
-/// The one grant that needs nobody to log in.
+/// The only grant type that needs no interactive login.
 const GRANT: &str = "client_credentials";
 
-/// Reads what stands at `path`; None where a problem says why.
+/// Compiles the settings at `path`. Returns `None` and reports a problem if they are invalid.
 pub(super) fn read(
     index: &Index<'_>,
     loaded: &Loaded,
@@ -35,7 +35,7 @@ pub(super) fn read(
         }
     }
     if client_id.is_none() {
-        let what = "the name of the client; clientIDRef is not read";
+        let what = "a client ID (clientIDRef is not supported)";
         problems.push(loaded.problem(&format!("{path}.oidc.clientID"), "", what));
     }
     let from = (AI_GROUP, "BackendSecurityPolicy", loaded.name.namespace.as_str());
@@ -56,7 +56,7 @@ pub(super) fn read(
     })
 }
 
-/// An address that can be asked over HTTP.
+/// Whether `url` is an HTTP or HTTPS URL with a host.
 pub(super) fn is_http(url: &str) -> bool {
     let uri = url.parse::<Uri>().ok();
     uri.is_some_and(|uri| uri.host().is_some() && matches!(uri.scheme_str(), Some("http" | "https")))

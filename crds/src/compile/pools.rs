@@ -1,4 +1,4 @@
-//! InferencePools to where their pods are, and who picks one of them.
+//! Resolves InferencePools to their pod endpoints and their endpoint picker.
 
 use super::endpoints::{H2C, Site, Sites};
 use super::index::{Entry, Index};
@@ -7,7 +7,8 @@ use crate::problem::{Problem, shown};
 use crate::resources::{EndpointPickerRef, FailureMode, InferencePoolSpec, PodSelector, PortNumber};
 use crate::snapshot::{Endpoint, Locality, Picker, Picking, ResourceName, WhenSilent};
 
-/// The ready endpoints of a pool: each port of each pod is one. None: the pool's problems say why.
+/// Resolves a pool to one endpoint for each port of each ready pod. Returns `None` and reports a problem if the pool is
+/// invalid.
 pub(super) fn site(
     (index, sites): (&Index<'_>, &Sites<'_, '_>),
     pool: Entry<'_, InferencePoolSpec>,
@@ -47,7 +48,7 @@ pub(super) fn site(
     Some(Site { localities, h2, picking, ..Site::at(endpoints) })
 }
 
-/// What is wrong: field, value, and what was expected.
+/// An invalid `endpointPickerRef`: the field, its value, and what was expected.
 type Fault = (&'static str, String, String);
 
 fn picker(sites: &Sites<'_, '_>, pool: &Loaded, reference: &EndpointPickerRef) -> Result<Picker, Fault> {

@@ -1,4 +1,4 @@
-//! The rules of attached routes: matches into the table, references into candidates.
+//! Compiles AIGatewayRoute rules: matches become route table entries, and backend references become candidates.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,14 +28,14 @@ use crate::snapshot::{
     ValueMatch,
 };
 
-/// The request timeout of an HTTPRoute whose `timeouts` leave it out.
+/// The request timeout of an HTTPRoute whose `timeouts` omit `request`.
 const REQUEST_TIMEOUT: Duration = Duration::from_mins(1);
-/// The owner of models where the rule names none.
+/// The default for `modelsOwnedBy`.
 const OWNER: &str = "tollgate";
-/// The priority of a Backend that is only a fallback, where the reference says nothing.
+/// The priority of a Backend with `fallback: true` if the reference sets none.
 const FALLBACK_PRIORITY: u32 = 1;
 
-/// What rules are compiled against.
+/// The inputs for compiling rules.
 pub(super) struct Context<'a, 'i> {
     pub(super) index: &'i Index<'a>,
     pub(super) backends: &'i BTreeMap<ResourceName, Usable>,
@@ -43,7 +43,7 @@ pub(super) struct Context<'a, 'i> {
     pub(super) policies: &'i Policies,
 }
 
-/// Compiles a route's rules into the table. A route that hangs nowhere is compiled for its problems alone.
+/// Compiles a route's rules into the table. An unattached route is compiled only to report its problems.
 pub(super) fn compile(
     context: &Context<'_, '_>,
     route: &AttachedRoute<'_>,
@@ -67,7 +67,7 @@ pub(super) fn compile(
             exclude_from_models_endpoint,
         } = rule;
         if let Some(timeouts) = timeouts.as_ref().filter(|timeouts| timeouts.request.is_some()) {
-            read_timeouts(route.loaded, &path, timeouts, problems); // For its problems.
+            read_timeouts(route.loaded, &path, timeouts, problems); // Only to report problems.
         }
         let conditions = read_matches(route, (&path, matches), problems);
         let candidates = candidates(context, route, (&path, backend_refs), &conditions, problems);
@@ -126,19 +126,19 @@ pub(super) fn read_timeouts(
         (whole, attempt.filter(|attempt| whole.is_some_and(|whole| *attempt > whole)))
     {
         let field = format!("{path}.timeouts.backendRequest");
-        let what = format!("at most the request's own {whole:?}, which ends the attempt first");
-        // Served all the same: an attempt is merely ended earlier than it says.
+        let what = format!("at most the request timeout of {whole:?}");
+        // The rule is still served. The request timeout just ends the attempt early.
         problems.push(loaded.not_honoured(&field, format!("{what}, got {longer:?}")));
     }
     (whole, attempt)
 }
 
-/// 0s is no bound.
+/// Converts a timeout to a limit. `0s` means no limit.
 pub(super) fn bound(duration: &GatewayDuration) -> Option<Duration> {
     Some(duration.length()).filter(|length| !length.is_zero())
 }
 
-/// One list of conditions for each match that can be read; a rule without matches has one without conditions.
+/// Returns the conditions of each valid match. A rule without matches gets one empty list, which matches everything.
 fn read_matches(
     route: &AttachedRoute<'_>,
     (path, matches): (&str, &[RouteMatch]),
@@ -156,7 +156,7 @@ fn read_matches(
             match read_header(header) {
                 Ok(condition) if conditions.iter().any(|other| other.name == condition.name) => {
                     // Gateway API: only the first entry of an equivalent name counts.
-                    let what = "each header once, in whatever case; the first counts";
+                    let what = "each header name once, ignoring case (the first entry applies)";
                     problems.push(route.loaded.not_honoured(&format!("{field}.name"), what));
                 }
                 Ok(condition) => conditions.push(condition),
@@ -166,7 +166,7 @@ fn read_matches(
                 }
             }
         }
-        // A match that lost a condition would answer for more than it should.
+        // Without one of its conditions, the match would accept too many requests.
         let lost =
             problems[before..].iter().any(|problem| problem.severity == crate::problem::Severity::Rejected);
         if !lost {
@@ -179,11 +179,11 @@ fn read_matches(
 pub(super) fn read_header(header: &HttpHeaderMatch) -> Result<HeaderMatch, (&'static str, String)> {
     let HttpHeaderMatch { match_type, name, value } = header;
     let name =
-        HeaderName::from_bytes(name.as_bytes()).map_err(|_| ("name", "the name of a header".to_owned()))?;
+        HeaderName::from_bytes(name.as_bytes()).map_err(|_| ("name", "a valid header name".to_owned()))?;
     let value = match match_type {
         HeaderMatchType::Exact => ValueMatch::Exact(value.clone()),
         HeaderMatchType::RegularExpression => ValueMatch::pattern(value)
-            .map_err(|error| ("value", format!("a regular expression of moderate size ({error})")))?,
+            .map_err(|error| ("value", format!("a valid regular expression ({error})")))?,
     };
     Ok(HeaderMatch { name, value })
 }
@@ -209,7 +209,7 @@ fn candidates(
         let expected = "at least one backend without contextWindowFallback";
         problems.push(route.loaded.problem(&format!("{path}.backendRefs"), "", expected));
     }
-    // Stable: within one priority the order of the manifest stays.
+    // The sort is stable, so candidates of equal priority keep their manifest order.
     candidates.sort_by_key(|candidate: &Candidate| (candidate.is_context_fallback, candidate.priority));
     candidates
 }
@@ -247,7 +247,7 @@ fn candidate(
         Err(context.index.missing(to.1, &target))
     } else {
         let usable = context.backends.get(&backends::backend_name(loaded, reference));
-        usable.ok_or_else(|| format!("an {} that can be called: {target} has problems of its own", to.1))
+        usable.ok_or_else(|| format!("a valid {} (see the problems reported for {target})", to.1))
     };
     let edits = edits::read(loaded, path, (header_mutation.as_ref(), body_mutation.as_ref()), problems);
     let usable = match found {
@@ -259,7 +259,7 @@ fn candidate(
     };
     let (headers, body) = edits::merge(&edits?, &usable.edits);
     if *weight == 0 {
-        // Gateway API: no requests at all, not even as the last resort.
+        // Gateway API: weight 0 receives no requests, not even as a last resort.
         return None;
     }
     Some(Candidate {

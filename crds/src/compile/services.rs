@@ -1,5 +1,5 @@
-//! Services to the endpoints behind them: those of their EndpointSlices that are ready. Requests go there straight, so that
-//! each has a breaker of its own, and one that ends gets no new ones.
+//! Resolves Services to the ready endpoints of their EndpointSlices. Requests go directly to the endpoints, so each has
+//! its own circuit breaker, and a terminating endpoint gets no new requests.
 
 use super::endpoints::{H2C, Site};
 use super::index::Index;
@@ -7,8 +7,8 @@ use crate::load::Loaded;
 use crate::resources::ServicePort;
 use crate::snapshot::{Endpoint, ResourceName};
 
-/// The ready endpoints of a port of a Service, and how policies name that port. Where there is nothing to read about them,
-/// its name leads there, too.
+/// Returns the ready endpoints of a Service port, and the `sectionName` by which policies refer to that port. Falls
+/// back to the Service's DNS name if no EndpointSlices are known.
 pub(super) fn site(
     index: &Index<'_>,
     name: &ResourceName,
@@ -18,7 +18,7 @@ pub(super) fn site(
     let host = format!("{}.{}.svc", name.name, name.namespace);
     let Some((spec, slices)) = index.service(name) else {
         if of.is_of_api_server() && index.shows_services() {
-            return Err(format!("a Service that exists: {name} does not"));
+            return Err(format!("an existing Service ({name} was not found)"));
         }
         return Ok((by_name(host, false), port.to_string()));
     };
@@ -29,7 +29,7 @@ pub(super) fn site(
         spec.ports.iter().find(|one| one.port == port)
     else {
         let ports: Vec<String> = spec.ports.iter().map(|one| one.port.to_string()).collect();
-        return Err(format!("a port of Service {name}, which has {}: not {port}", ports.join(", ")));
+        return Err(format!("a port of Service {name} (its ports are {}, not {port})", ports.join(", ")));
     };
     let h2 = app_protocol.as_deref().is_some_and(|protocol| H2C.contains(&protocol));
     let shown = if section.is_empty() { port.to_string() } else { section.clone() };
@@ -41,7 +41,7 @@ pub(super) fn site(
         .flat_map(|slice| slice.ready(section))
         .map(|(host, port)| Endpoint::Host { host: host.to_owned(), port })
         .collect();
-    // An address may stand in two slices while it moves.
+    // An address can appear in two slices while it moves between them.
     endpoints.sort();
     endpoints.dedup();
     Ok((Site { h2, ..Site::at(endpoints) }, shown))

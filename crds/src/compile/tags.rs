@@ -1,20 +1,20 @@
-//! A route's tags, from its annotations: the routes' own schemas are other projects', and have no field for them.
+//! Reads a route's tags from its annotations. The route schemas belong to other projects and have no field for tags.
 
 use http::HeaderName;
 
 use crate::snapshot::tags::{MOST_VALUE_BYTES, Tags};
 use crate::{Loaded, Problem};
 
-/// `name=value, …`
+/// Tags with fixed values: `name=value, …`
 const FIXED: &str = "tollgate.dev/tags";
-/// `name=header, …`
+/// Tags whose values come from request headers: `name=header, …`
 const OF_HEADERS: &str = "tollgate.dev/tag-headers";
 const MOST_TAGS: usize = 8;
 const MOST_NAME_BYTES: usize = 32;
-/// Headers whose names end so carry credentials, which must not reach the ledger.
+/// Headers with these suffixes carry credentials, which must not reach the ledger.
 const SECRET: [&str; 5] = ["authorization", "api-key", "cookie", "token", "secret"];
 
-/// A tag with a mistake is left out, and the route serves.
+/// Reads the tags. An invalid tag is reported and skipped, and the route is still served.
 pub(super) fn read(route: &Loaded, problems: &mut Vec<Problem>) -> Tags {
     let mut tags = Tags::default();
     for annotation in [FIXED, OF_HEADERS] {
@@ -32,14 +32,14 @@ pub(super) fn read(route: &Loaded, problems: &mut Vec<Problem>) -> Tags {
 }
 
 fn add(tags: &mut Tags, annotation: &str, pair: &str) -> Result<(), &'static str> {
-    let (name, value) = pair.split_once('=').ok_or("name=value, with commas between several")?;
+    let (name, value) = pair.split_once('=').ok_or("comma-separated name=value pairs")?;
     let (name, value) = (name.trim(), value.trim());
     let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
     if name.is_empty() || name.len() > MOST_NAME_BYTES || !is_plain {
-        return Err("names of 1 to 32 letters, digits, `-`, `_` and `.`");
+        return Err("tag names of 1 to 32 letters, digits, `-`, `_` and `.`");
     }
     if value.is_empty() || value.len() > MOST_VALUE_BYTES {
-        return Err("values of 1 to 64 bytes");
+        return Err("tag values of 1 to 64 bytes");
     }
     if tags.0.len() >= MOST_TAGS && !tags.0.contains_key(name) {
         return Err("at most 8 tags");
@@ -48,9 +48,9 @@ fn add(tags: &mut Tags, annotation: &str, pair: &str) -> Result<(), &'static str
         tags.0.entry(name.to_owned()).or_default().value = Some(value.to_owned());
         return Ok(());
     }
-    let header: HeaderName = value.parse().map_err(|_| "the name of a header after each `=`")?;
+    let header: HeaderName = value.parse().map_err(|_| "a valid header name after each `=`")?;
     if SECRET.iter().any(|ending| header.as_str().ends_with(ending)) {
-        return Err("headers that carry no credential");
+        return Err("a header that does not carry credentials");
     }
     tags.0.entry(name.to_owned()).or_default().header = Some(header);
     Ok(())

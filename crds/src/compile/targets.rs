@@ -1,4 +1,4 @@
-//! What a policy of Envoy Gateway is for: what it names, and what its selectors find by labels.
+//! Lists the targets of an Envoy Gateway policy: its explicit references and the matches of its label selectors.
 
 use super::index::{Entries, Index};
 use crate::load::Loaded;
@@ -6,7 +6,7 @@ use crate::resources::{
     AI_GROUP, GATEWAY_GROUP, Group, KindName, LabelSelector, ObjectName, PolicyTarget, TargetSelector,
 };
 
-/// What a policy says of its targets.
+/// The `targetRef`, `targetRefs` and `targetSelectors` fields of a policy.
 #[derive(Clone, Copy)]
 pub(super) struct Written<'p> {
     pub(super) one: Option<&'p PolicyTarget>,
@@ -15,7 +15,7 @@ pub(super) struct Written<'p> {
 }
 
 impl Written<'_> {
-    /// Whether it says anything. A selector that finds nothing now may do so later.
+    /// Whether none of the fields is set. A selector counts even if it currently matches nothing.
     pub(super) fn is_empty(&self) -> bool {
         self.one.is_none() && self.several.is_empty() && self.selectors.is_empty()
     }

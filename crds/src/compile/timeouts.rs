@@ -1,4 +1,5 @@
-//! The timeouts of an AIGatewayRoute's rule: its own, then its policy's, then defaults that suit language models.
+//! Resolves the timeouts of an AIGatewayRoute rule: its own, then its policy's, then defaults suited to language
+//! models.
 
 use std::time::Duration;
 
@@ -6,12 +7,12 @@ use super::rules::bound;
 use super::trying::Patience;
 use crate::resources::{GatewayDuration, RouteRule};
 
-/// How long a backend may be silent. It equals `DEFAULT_TIMEOUT` in the Python SDKs of OpenAI and Anthropic.
+/// The default attempt and idle timeout. It equals `DEFAULT_TIMEOUT` in the Python SDKs of OpenAI and Anthropic.
 const SILENCE: Duration = Duration::from_mins(10);
-/// How long a request that needs no reasoning first waits for response headers while a fallback is available.
+/// The initial timeout for response headers of a non-reasoning request while a fallback is available.
 const HEADERS: Duration = Duration::from_mins(1);
 
-/// None is no limit.
+/// The resolved timeouts. `None` means no limit.
 pub(super) struct ModelTimeouts {
     pub(super) request: Option<Duration>,
     pub(super) attempt: Option<Duration>,
@@ -19,7 +20,7 @@ pub(super) struct ModelTimeouts {
     pub(super) headers: Option<Duration>,
 }
 
-/// A default never ends a request earlier than an explicit timeout would.
+/// Resolves the timeouts. A default never ends a request earlier than an explicit timeout would.
 pub(super) fn resolve(rule: &RouteRule, policy: &Patience) -> ModelTimeouts {
     let own = rule.timeouts.as_ref();
     let request = own.and_then(|own| own.request.as_ref()).or(policy.request.as_ref());

@@ -1,4 +1,4 @@
-//! How upstreams are authenticated: BackendTLSPolicy, or what an Envoy Gateway Backend says itself.
+//! Compiles upstream TLS settings from a BackendTLSPolicy or from the `tls` field of an Envoy Gateway Backend.
 
 use std::collections::{BTreeMap, btree_map};
 
@@ -12,21 +12,21 @@ use crate::resources::{
 };
 use crate::snapshot::{ResourceName, Roots, UpstreamTls};
 
-/// The key of a ConfigMap or Secret that holds authorities (Gateway API, `caCertificateRefs`).
+/// The ConfigMap or Secret key that holds CA certificates (Gateway API, `caCertificateRefs`).
 const AUTHORITIES: &str = "ca.crt";
 
-/// Which versions of HTTP are offered to an upstream, as an option of a BackendTLSPolicy.
+/// The BackendTLSPolicy option that selects the HTTP versions offered through ALPN.
 const ALPN: &str = "tollgate.dev/alpn";
 const H1: &str = "http/1.1";
 const H2: &str = "h2";
 
-/// What a policy is for: kind (Backend or Service), name, and a section of it.
+/// A policy target: kind (Backend or Service), name and optional section.
 pub(super) type Target = (&'static str, ResourceName, Option<String>);
 
-/// What a policy comes to; Err: its problems say why, and its targets are not called without it.
+/// A compiled policy. `Err` means that its problems were reported and its targets are disabled.
 pub(super) type Outcome = Result<UpstreamTls, ()>;
 
-/// Every BackendTLSPolicy, by what it is for. The oldest counts, then the first by name.
+/// Compiles every BackendTLSPolicy, keyed by target. The oldest policy wins a conflict, then the first by name.
 pub(super) fn policies(index: &Index<'_>, problems: &mut Vec<Problem>) -> BTreeMap<Target, Outcome> {
     let mut in_order: Vec<Entry<'_, BackendTlsPolicySpec>> = index.tls_policies.iter().collect();
     in_order.sort_by(|a, b| (created(a.loaded), &a.loaded.name).cmp(&(created(b.loaded), &b.loaded.name)));
@@ -42,7 +42,7 @@ pub(super) fn policies(index: &Index<'_>, problems: &mut Vec<Problem>) -> BTreeM
                 (ENVOY_GROUP, "Backend") => "Backend",
                 ("", "Service") => "Service",
                 (group, kind) => {
-                    let what = format!("a Backend of {ENVOY_GROUP} or a Service of the core group");
+                    let what = format!("a Backend of group {ENVOY_GROUP} or a Service of the core group");
                     problems.push(loaded.problem(&field, shown(&format!("{kind} of {group:?}")), what));
                     continue;
                 }
@@ -52,7 +52,7 @@ pub(super) fn policies(index: &Index<'_>, problems: &mut Vec<Problem>) -> BTreeM
             if let btree_map::Entry::Vacant(vacant) = by_target.entry(place) {
                 vacant.insert(outcome.clone());
             } else {
-                let what = "a target that no older policy is for; the older one counts";
+                let what = "a target without another BackendTLSPolicy (the older policy applies)";
                 problems.push(loaded.problem(&field, shown(&target.name), what));
             }
         }
@@ -60,7 +60,7 @@ pub(super) fn policies(index: &Index<'_>, problems: &mut Vec<Problem>) -> BTreeM
     by_target
 }
 
-/// Whether HTTP/2 is offered.
+/// Reads `options` and returns whether HTTP/2 is offered.
 fn read_options(loaded: &Loaded, options: &BTreeMap<String, String>, problems: &mut Vec<Problem>) -> bool {
     let mut offers_h2 = true;
     for (name, value) in options {
@@ -68,7 +68,7 @@ fn read_options(loaded: &Loaded, options: &BTreeMap<String, String>, problems: &
             (ALPN, H1) => offers_h2 = false,
             (ALPN, "h2,http/1.1") => {}
             (_, _) => {
-                let what = format!("{ALPN}, with {H1} or h2,{H1}: no other option is known");
+                let what = format!("{ALPN} set to `{H1}` or `h2,{H1}` (no other option is supported)");
                 let problem = loaded.not_honoured(&format!("spec.options[{name}]"), what);
                 problems.push(Problem { value: shown(value), ..problem });
             }
@@ -91,10 +91,10 @@ fn validated(
     for (at, name) in subject_alt_names.iter().enumerate() {
         let AltName { name_type: _, hostname, uri } = name;
         let Some(hostname) = hostname else {
-            // Without the check another server could answer, so that nothing is called.
+            // Skipping the check could accept the wrong server, so the targets are disabled.
             let field = format!("spec.validation.subjectAltNames[{at}]");
             let value = shown(uri.as_deref().unwrap_or_default());
-            problems.push(loaded.problem(&field, value, "the type Hostname"));
+            problems.push(loaded.problem(&field, value, "type Hostname (URI is not supported)"));
             return Err(());
         };
         alt_names.push(hostname.to_string());
@@ -103,7 +103,7 @@ fn validated(
     Ok(UpstreamTls { server_name, roots, alt_names, skip_verify: false, offers_h2: true })
 }
 
-/// What the tls of a Backend comes to.
+/// Compiles the `tls` field of a Backend.
 pub(super) fn of_backend(
     index: &Index<'_>,
     loaded: &Loaded,
@@ -123,12 +123,12 @@ pub(super) fn of_backend(
         signature_algorithms,
         alpn_protocols,
     } = tls;
-    let own = "the gateway's own choice, which is TLS 1.2 and 1.3 with modern suites";
+    let own = "no value (Tollgate always uses TLS 1.2 or 1.3 with modern cipher suites)";
     let unread = [
         (
             "clientCertificateRef",
             client_certificate_ref.is_some(),
-            "no client certificate: none is shown yet",
+            "no client certificate (mTLS to upstreams is not supported)",
         ),
         ("minVersion", min_version.is_some(), own),
         ("maxVersion", max_version.is_some(), own),
@@ -144,7 +144,7 @@ pub(super) fn of_backend(
     if let Some(offered) =
         alpn_protocols.as_ref().filter(|offered| !offered.iter().all(known) || without_h1(offered))
     {
-        let what = format!("{H1}, and {H2} if it may be spoken; {H2} alone is what appProtocols are for");
+        let what = format!("{H1}, optionally with {H2} (use appProtocols for {H2} only)");
         let problem = loaded.not_honoured("spec.tls.alpnProtocols", what);
         problems.push(Problem { value: shown(&offered.join(", ")), ..problem });
     }
@@ -152,7 +152,7 @@ pub(super) fn of_backend(
     let roots = if skip_verify {
         Roots::System
     } else {
-        // Envoy Gateway needs one of them; the machine's own are the careful reading of neither.
+        // Envoy Gateway requires one of the two CA fields. If neither is set, the system roots are the safe default.
         let authorities = match ca_certificate_refs {
             None => Some(WellKnownAuthorities::System),
             Some(_) => *well_known_ca_certificates,
@@ -185,9 +185,9 @@ fn roots(
             }
         }
     }
-    // Some of several authorities are enough to be safe; none is not.
+    // Trusting only some of the listed CAs is safe, but at least one is required.
     if pem.is_empty() {
-        let what = "at least one usable authority; what needs it is not called";
+        let what = "at least one valid CA certificate (the backends that need it are disabled)";
         problems.push(loaded.problem(&format!("{path}.caCertificateRefs"), "", what));
         return Err(());
     }
@@ -218,5 +218,5 @@ fn authority(
     if certificates::are_authorities(&text) {
         return Ok(text);
     }
-    Err(certificates::unusable(loaded, &field, "certificates of authorities as PEM", problems))
+    Err(certificates::unusable(loaded, &field, "CA certificates in PEM format", problems))
 }

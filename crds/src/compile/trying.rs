@@ -1,5 +1,5 @@
-//! BackendTrafficPolicies to how long and how often the backends of a rule are tried. What the rule itself says comes first; then the
-//! policy of the rule, the route and the Gateway, as Envoy Gateway has it.
+//! Compiles the retry and timeout settings of BackendTrafficPolicies. As in Envoy Gateway, a rule's own settings take
+//! precedence, then the policy that targets the rule, the route, or the Gateway.
 
 use std::collections::BTreeMap;
 
@@ -12,25 +12,25 @@ use crate::resources::{
 };
 use crate::snapshot::{ResourceName, Trying};
 
-/// What a policy says, and how long an exchange and its silences may be.
+/// The retry policy and timeouts of a BackendTrafficPolicy.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Patience {
     pub(super) trying: Trying,
-    /// Bound on the whole exchange; `0s` for none.
+    /// The timeout for the whole request. `0s` disables it.
     pub(super) request: Option<GatewayDuration>,
     pub(super) attempt: Option<GatewayDuration>,
     pub(super) idle: Option<GatewayDuration>,
 }
 
-/// By kind of target (whether it is a Gateway), name and section.
+/// A policy target: whether it is a Gateway, its name, and an optional section.
 type Target = (bool, ResourceName, Option<String>);
 
-/// All policies, by what they are for.
+/// The settings of all policies, by target.
 #[derive(Debug, Default)]
 pub(super) struct Policies(BTreeMap<Target, Patience>);
 
 impl Policies {
-    /// Reads every policy, older ones first. Targets that are not there are told where limits are compiled.
+    /// Reads every policy, oldest first. Missing targets are reported when rate limits are compiled.
     pub(super) fn new(index: &Index<'_>) -> Self {
         let mut policies: Vec<Entry<'_, BackendTrafficPolicySpec>> = index.traffic_policies.iter().collect();
         policies
@@ -48,7 +48,7 @@ impl Policies {
         Self(all)
     }
 
-    /// What holds for a rule at a Gateway.
+    /// The settings that apply to a rule at a Gateway.
     pub(super) fn of(
         &self,
         (route, rule): (&ResourceName, Option<&str>),

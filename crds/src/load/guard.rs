@@ -1,8 +1,9 @@
-//! What is left of a rejected document whose absence would be unsafe: a policy still protects its targets, a Budget refuses the
-//! requests that it covers, a route keeps its models from broader rules, and a Consumer makes callers need a key.
+//! Builds placeholders for rejected documents that are unsafe to drop. A policy still disables its targets, a Budget
+//! refuses the requests that it covers, a route keeps its models from broader rules, and a Consumer keeps
+//! authentication mandatory.
 //!
-//! Such a document is known by what can still be read of it. It may have a wrong version, no name, or be no YAML at all
-//! because half of it was written.
+//! Such a document is recognized from whatever is still readable. It may have a wrong version or no name, or be invalid
+//! YAML because the file was only partly written.
 
 use serde_json::{Value, json};
 
@@ -15,7 +16,7 @@ use crate::resources::{Metadata, OWN_GROUP, RejectedPolicy, Resource};
 const BUDGET: &str = "Budget";
 const CONSUMER: &str = "Consumer";
 
-/// Of an object whose kind is not served in this version, or that lacks a name.
+/// The placeholder for an object with an unsupported kind or version, or with invalid metadata.
 pub(super) fn of_object(origin: &Origin<'_>, json: &Value, lines: Lines) -> Option<Loaded> {
     let kind = intended::kind(json).map(|intended| intended.kind).or(is_consumer(json).then_some(CONSUMER))?;
     let resource = match kind {
@@ -25,7 +26,7 @@ pub(super) fn of_object(origin: &Origin<'_>, json: &Value, lines: Lines) -> Opti
     let metadata = json.get("metadata").cloned().unwrap_or_default();
     let metadata: Metadata = serde_json::from_value(metadata)
         .or_else(|_| serde_json::from_value(json!({"name": kind})))
-        .expect("a name is all that it needs");
+        .expect("name is the only required metadata field");
     let text = |field: &str| json["metadata"][field].as_str().map(str::to_owned);
     let namespace = text("namespace").unwrap_or_else(|| DEFAULT_NAMESPACE.to_owned());
     let name = ResourceName { namespace, name: text("name").unwrap_or_default() };
@@ -43,13 +44,13 @@ pub(super) fn of_object(origin: &Origin<'_>, json: &Value, lines: Lines) -> Opti
     })
 }
 
-/// Of a text that is no YAML.
+/// The placeholder for a document that is not valid YAML.
 pub(super) fn of_text(origin: &Origin<'_>, text: &str) -> Option<Loaded> {
     let kind = [CONSUMER, BUDGET].into_iter().find(|kind| names_kind(text, kind))?;
     of_object(origin, &json!({"apiVersion": format!("{OWN_GROUP}/v1alpha1"), "kind": kind}), Lines::default())
 }
 
-/// Whatever its group, or with a kind of ours that is cut short or misspelt.
+/// Whether the object is a Consumer in any group, or is in Tollgate's group with a truncated or misspelled kind.
 fn is_consumer(json: &Value) -> bool {
     let group = json["apiVersion"].as_str().and_then(|version| version.split('/').next());
     let kind = json["kind"].as_str().unwrap_or_default();

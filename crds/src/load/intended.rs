@@ -1,17 +1,17 @@
-//! The kind that a document was meant to have, when its `kind` or `apiVersion` is mistyped.
+//! Guesses the intended kind of a document whose `kind` or `apiVersion` is mistyped.
 //!
-//! Kinds of other projects are ignored, but ignoring a mistyped one of ours would remove a limit or an access check.
+//! Kinds of other projects are ignored, but ignoring a mistyped supported kind could remove a limit or an access check.
 
 use serde_json::Value;
 use strsim::osa_distance;
 
 use crate::resources::{Kind, OWN_GROUP, kinds};
 
-/// Real kinds of one group are as close as two edits: `HTTPRoute` and `TCPRoute`.
+/// Real kinds in one group can be only two edits apart, such as `HTTPRoute` and `TCPRoute`.
 const MAX_KIND_EDITS: usize = 1;
 const MAX_GROUP_EDITS: usize = 2;
 
-/// None if it is not recognizably a kind that is served.
+/// Returns the supported kind that the object resembles, if any.
 pub(super) fn kind(object: &Value) -> Option<&'static Kind> {
     let written = object["kind"].as_str().unwrap_or_default();
     let group = group(object);
@@ -27,7 +27,7 @@ pub(super) fn kind(object: &Value) -> Option<&'static Kind> {
     by_name.or_else(|| possible.find(|known| Some(known.kind) == by_fields(&object["spec"])))
 }
 
-/// The group in `apiVersion`: empty for the core group, none without an `apiVersion`.
+/// The group in `apiVersion`: empty for the core group, `None` without an `apiVersion`.
 pub(super) fn group(object: &Value) -> Option<&str> {
     object["apiVersion"].as_str().map(|version| version.rsplit_once('/').map_or("", |(group, _)| group))
 }

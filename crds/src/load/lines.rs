@@ -1,12 +1,12 @@
-//! Where each node of a document was written.
+//! Tracks the source line of each node in a document.
 
-/// The line of a node and of what it contains.
+/// The line of a node and of its children.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Lines {
     pub(super) line: usize,
-    /// A variable was put in: the value may be secret.
+    /// A variable was substituted, so the value may be secret.
     pub(super) from_variable: bool,
-    /// What a variable gave that is all of a plain scalar, before it was read as a number or the like.
+    /// For an unquoted scalar that is a single variable, its text before conversion to a number, boolean or null.
     pub(super) text: Option<String>,
     pub(super) children: Children,
 }
@@ -20,8 +20,8 @@ pub(super) enum Children {
 }
 
 impl Lines {
-    /// The line of the deepest node on the path that exists, and whether a variable went into it. Paths are as
-    /// problems show them: `spec.rules[0].name`, `metadata.annotations[a.b/c]`.
+    /// Returns the line of the deepest existing node on `path`, and whether the value came from a variable. Paths are
+    /// written as in problems: `spec.rules[0].name`, `metadata.annotations[a.b/c]`.
     pub(crate) fn find(&self, path: &str) -> (usize, bool) {
         let mut node = self;
         for step in steps(path) {
@@ -33,12 +33,12 @@ impl Lines {
         (node.line, node.from_variable)
     }
 
-    /// The text behind a plain variable at exactly this path.
+    /// The substituted text of an unquoted variable at exactly this path.
     pub(crate) fn text(&self, path: &str) -> Option<&str> {
         steps(path).try_fold(self, Self::child)?.text.as_deref().filter(|text| !text.is_empty())
     }
 
-    /// Any value may be secret.
+    /// Marks every value as possibly secret.
     pub(super) fn hide(&mut self) {
         self.from_variable = true;
         match &mut self.children {
@@ -56,7 +56,7 @@ impl Lines {
         }
     }
 
-    /// Takes a part out, to be a document of its own.
+    /// Removes and returns a child, to load it as a separate document.
     pub(super) fn take(&mut self, step: &str) -> Lines {
         let found = match &mut self.children {
             Children::None => None,
@@ -67,7 +67,7 @@ impl Lines {
     }
 }
 
-/// `a.b[0][c.d]` is a, b, 0, c.d.
+/// Splits a path: `a.b[0][c.d]` becomes `a`, `b`, `0`, `c.d`.
 fn steps(path: &str) -> impl Iterator<Item = &str> {
     let mut rest = path;
     std::iter::from_fn(move || {

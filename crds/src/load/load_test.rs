@@ -15,24 +15,24 @@ fn faults_are_named_with_their_line() {
     let deep = format!("{MAP}data: {}{}\n", "[".repeat(100), "]".repeat(100));
     #[rustfmt::skip]
     let rows = [
-        ("a: [",                    "in.yaml:2: document 1: expected YAML, got"),             // no YAML
+        ("a: [",                    "in.yaml:2: document 1: expected valid YAML, got"),       // no YAML
         ("- a",                     "in.yaml:1: document 1: expected a mapping"),             // no object
         ("kind: X",                 "in.yaml:1: document 1: kind: expected one of "),         // the version is optional
-        ("apiVersion: v1",          "in.yaml:1: document 1: kind: expected a text"),          // no kind
-        ("apiVersion: 1\nkind: X",  "apiVersion: expected a text: apiVersion says what the object is, got 1"), // no text
+        ("apiVersion: v1",          "in.yaml:1: document 1: kind: expected kind to be a non-empty string"), // no kind
+        ("apiVersion: 1\nkind: X",  "apiVersion: expected apiVersion to be a non-empty string, got 1"), // no text
         ("apiVersion: v1\nkind: ConfigMap", "ConfigMap in document 1: metadata.name: expected a value"), // no name
         ("apiVersion: v1\nkind: ConfigMap\nmetadata:\n  name: A_b", "in.yaml:4: ConfigMap default/A_b: metadata.name: expected a text that fits"), // no DNS name
         ("apiVersion: v2\nkind: ConfigMap\nmetadata: {name: a}", "apiVersion: expected one of the versions v1, got v2"), // no such version
         ("apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a, nam: b}", "metadata.nam: expected no such field"), // strict there too
-        ("apiVersion: apps/v1\nkind: Deployment\nmetadata: {name: a}", "not honoured: expected a kind that a gateway serves: Deployment"), // infrastructure
-        ("apiVersion: aigateway.envoyproxy.io/v1beta1\nkind: Other\nmetadata: {name: a}", "not honoured: expected a kind that is served: kind Other of group aigateway.envoyproxy.io is not served yet"), // of others
+        ("apiVersion: apps/v1\nkind: Deployment\nmetadata: {name: a}", "not honoured: expected a gateway resource: Deployment"), // infrastructure
+        ("apiVersion: aigateway.envoyproxy.io/v1beta1\nkind: Other\nmetadata: {name: a}", "not honoured: expected a supported kind: Other of group aigateway.envoyproxy.io is not supported"), // of others
         ("apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\ndata:\n  x: 1", "in.yaml:5: ConfigMap default/a: data.x: expected a text, got 1"), // no text
-        ("apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\ndata:\n  x: a\n  x: b", "in.yaml:6: document 1: expected each key once in a mapping, got x"), // twice
+        ("apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\ndata:\n  x: a\n  x: b", "in.yaml:6: document 1: expected unique keys in a mapping, got x"), // twice
         ("apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\ndata:\n  x: ${NO}", "in.yaml:5: document 1: data.x: expected the variable NO to be set, or a default: ${NO:-…}, got ${NO}"), // not set
         ("apiVersion: v1\nkind: Secret\nmetadata: {name: a}\nstringData: [sk-1]", "stringData: expected a mapping, got [redacted]"), // no secrets shown
-        ("apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\ndata: !x {}\nimmutable: !x 1", "no tags but YAML's own"), // foreign tags
+        ("apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\ndata: !x {}\nimmutable: !x 1", "expected a standard YAML tag"), // foreign tags
         (deep.as_str(),             "expected at most 64 levels"),                            // too deep
-        ("apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\ndata: *x", "in.yaml:4: document 1: expected YAML"), // no such anchor
+        ("apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\ndata: *x", "in.yaml:4: document 1: expected valid YAML"), // no such anchor
     ];
     for (text, want) in rows {
         let got = problems(text);
@@ -102,7 +102,7 @@ fn lists_are_unpacked_and_anchors_and_merges_read() {
     assert_eq!(names, ["default/a", "other/b"]);
     assert_eq!(
         problems[0].to_string(),
-        "in.yaml:10: document 1 items[2]: apiVersion: expected a text: apiVersion says what the object is"
+        "in.yaml:10: document 1 items[2]: apiVersion: expected apiVersion to be a non-empty string"
     );
 }
 
@@ -131,7 +131,7 @@ fn an_unquoted_variable_in_flow_style_gets_a_hint() {
     let flow = "apiVersion: v1\nkind: Secret\nmetadata: {name: a}\nstringData: {apiKey: ${PORT}}\n";
     for text in [flow, "a: [${PORT}]\n", "a:\n- {b: x${PORT}, c: 1}\n"] {
         let got = problems(text);
-        assert!(got[0].contains("a variable inside { } or [ ] is quoted: \"${NAME}\""), "{got:?}");
+        assert!(got[0].contains("inside { } or [ ], quote variables: \"${NAME}\""), "{got:?}");
     }
     assert!(!problems("a: [")[0].contains("variable"));
     assert_eq!(problems(&flow.replace("${PORT}", "\"${PORT}\"")), Vec::<String>::new());

@@ -1,10 +1,10 @@
-//! From text to resources: documents, YAML, `${VARIABLES}`, schema checks.
+//! Loads resources from text: splits documents, parses YAML, substitutes `${VARIABLES}` and validates schemas.
 //!
 //! ```text
 //! text ─ split ─▶ documents ─ yaml ─▶ JSON value + line of every node ─ object ─▶ Loaded
 //! ```
 //!
-//! A document that fails at any step is a problem; those before and after it load.
+//! A document that fails at any step becomes a problem. The other documents still load.
 
 mod guard;
 mod intended;
@@ -30,29 +30,29 @@ use written::Item;
 
 pub use written::Written;
 
-/// A resource past the checks of its schema, and where it was read.
+/// A resource after schema validation, with its source location.
 #[derive(Debug)]
 pub struct Loaded {
-    /// Its content.
+    /// The typed content.
     pub resource: Resource,
-    /// Its Kind.
+    /// The Kubernetes kind.
     pub kind: &'static str,
-    /// Its namespace (`default` where it named none; empty for kinds that have none) and name.
+    /// The name and namespace. The namespace is `default` if omitted, and empty for cluster-scoped kinds.
     pub name: ResourceName,
-    /// The object with variables replaced, as JSON. Contains secrets where the resource does.
+    /// The object as JSON, with variables substituted. It may contain secrets.
     pub json: Value,
     pub(crate) metadata: Metadata,
-    /// For each rule of a route, the names that were written in `models`.
+    /// For each rule of a route, the names in its `models` shorthand.
     models: Vec<Vec<String>>,
     file: String,
     lines: Lines,
     written: Written,
 }
 
-/// Parses a YAML or JSON text of several documents. `variable` looks `${NAME}` up.
+/// Parses YAML or JSON text with one or more documents. `variable` resolves `${NAME}`.
 ///
-/// Lists (`kind: List`) are unpacked. Kinds that are not served are problems that say so; unknown fields are problems
-/// with their path, as strict decoding has them.
+/// Lists (`kind: List`) are unpacked. Unsupported kinds are reported as problems. So are unknown fields, with their
+/// path, as in Kubernetes strict field validation.
 pub fn parse(
     file: &str,
     text: &str,
@@ -61,16 +61,16 @@ pub fn parse(
     read(file, text, Some(variable))
 }
 
-/// As [`parse`], but `$` means nothing: for texts that did not come from an operator's files, such as objects of an
-/// API server.
+/// Like [`parse`], but without variables or shorthands. Use it for text that does not come from an operator's files,
+/// such as objects from the Kubernetes API server.
 pub fn parse_as_is(file: &str, text: &str) -> (Vec<Loaded>, Vec<Problem>) {
     read(file, text, None)
 }
 
-/// The name of the file in which objects of an API server stand.
+/// The file name given to objects from the Kubernetes API server.
 pub const API_SERVER: &str = "kubernetes";
 
-/// Looks a variable up.
+/// Resolves a variable by name. `None` disables substitution.
 pub(crate) type Variables<'a> = Option<&'a dyn Fn(&str) -> Option<String>>;
 
 fn read(file: &str, text: &str, variables: Variables<'_>) -> (Vec<Loaded>, Vec<Problem>) {
@@ -91,7 +91,7 @@ struct Document<'a> {
     label: String,
     text: &'a str,
     first_line: usize,
-    /// Made from an item of a list.
+    /// Set if the document was created from a list item.
     item: Option<Item>,
 }
 
@@ -138,7 +138,7 @@ fn read_document(document: &Document<'_>, variables: Variables<'_>) -> (Vec<Load
 }
 
 impl Loaded {
-    /// How the matches of an AIGatewayRoute's rule were written.
+    /// Whether a rule of an AIGatewayRoute uses `models` or `matches`.
     pub(crate) fn match_syntax(&self, rule: usize) -> MatchSyntax {
         if self.models.get(rule).is_some_and(|names| !names.is_empty()) {
             MatchSyntax::Models
@@ -147,33 +147,33 @@ impl Loaded {
         }
     }
 
-    /// What its `models` stand for, even if it is rejected.
+    /// The header matches that the route's `models` expand to, even if the route is rejected.
     pub(crate) fn model_matches(&self) -> impl Iterator<Item = HttpHeaderMatch> {
         self.models.iter().flatten().filter_map(|name| serde_json::from_value(short::header(name)).ok())
     }
 
-    /// Whether it is an object of an API server, where all that it names is to be found.
+    /// Whether the object comes from the Kubernetes API server, where everything that it refers to must exist.
     pub(crate) fn is_of_api_server(&self) -> bool {
         self.file == API_SERVER
     }
 
-    /// True when it did not pass its checks, and only says so.
+    /// Whether validation failed, so that this is only a placeholder.
     pub fn is_rejected(&self) -> bool {
         matches!(self.resource, Resource::Rejected | Resource::RejectedPolicy(_))
     }
 
-    /// As it was written, to be kept and read again.
+    /// The source text, which can be stored and loaded again.
     pub fn written(&self) -> &Written {
         &self.written
     }
 
-    /// The group of its kind; empty for the core's.
+    /// The API group of the kind. Empty for the core group.
     pub fn group(&self) -> &str {
-        // Not from `apiVersion`: a version in which that is mistyped replaces the same stored resource.
+        // Not taken from `apiVersion`: an update with a mistyped group must replace the same stored resource.
         kinds().iter().find(|known| known.kind == self.kind).map_or("", |known| known.group)
     }
 
-    /// A problem with a field of this resource. The value is hidden where it came from a variable or a Secret.
+    /// Creates a problem for a field of this resource. The value is redacted if it comes from a variable or a Secret.
     pub fn problem(&self, field: &str, value: impl Into<String>, expected: impl Into<String>) -> Problem {
         let (line, hidden) = self.lines.find(field);
         let hidden = hidden || matches!(self.resource, Resource::Secret(_));
@@ -188,13 +188,13 @@ impl Loaded {
         }
     }
 
-    /// A field that is understood but without effect here.
+    /// Creates a warning for a field that is valid but has no effect in Tollgate.
     pub(crate) fn not_honoured(&self, field: &str, expected: impl Into<String>) -> Problem {
         Problem { severity: Severity::NotHonoured, ..self.problem(field, "", expected) }
     }
 }
 
-/// The documents of a text as JSON: for tests that read our own output.
+/// Parses the documents of a text as JSON, for tests that read generated YAML.
 #[cfg(test)]
 pub(crate) fn documents_as_json(text: &str) -> Vec<Value> {
     let read =

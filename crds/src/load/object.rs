@@ -1,4 +1,5 @@
-//! One document to one resource, or to several where it is a list: which kind it is, its metadata, its content.
+//! Loads one document as a resource, or as several if it is a list: identifies the kind, then validates metadata and
+//! content.
 
 use std::sync::{Arc, LazyLock};
 
@@ -15,18 +16,19 @@ use crate::resources::{
 };
 use crate::schema::{Shape, brief, check};
 
-/// Where a document came from, for problems of objects that have no name yet.
+/// The source of a document, used in problems before the object's name is known.
 #[derive(Clone, Debug)]
 pub(super) struct Origin<'a> {
     pub(super) file: &'a str,
     pub(super) label: String,
-    /// False where a variable was missing: that problem is told already, and nothing but what a policy protects counts.
+    /// False if a variable could not be substituted. That is already reported, so the object only loads as a
+    /// placeholder.
     pub(super) sound: bool,
-    /// The whole document.
+    /// The source of the whole document.
     pub(super) written: &'a Written,
 }
 
-/// A served kind in one of its versions, with its schema read.
+/// One version of a supported kind, with its parsed schema.
 struct Known {
     definition: Arc<Definition>,
     version: &'static str,
@@ -38,7 +40,7 @@ static KNOWN: LazyLock<Vec<Known>> = LazyLock::new(|| {
         let definition = Arc::new(definition);
         definition.versions.iter().map(move |version| {
             let schema = definition.schema_in(version);
-            let shape = Shape::read(&schema).expect("our own schemas are read by a test");
+            let shape = Shape::read(&schema).expect("a test parses every built-in schema");
             Known { definition: Arc::clone(&definition), version, shape }
         })
     };
@@ -46,12 +48,12 @@ static KNOWN: LazyLock<Vec<Known>> = LazyLock::new(|| {
 });
 
 static METADATA: LazyLock<Shape> =
-    LazyLock::new(|| Shape::read(&metadata_schema()).expect("our own schemas are read by a test"));
+    LazyLock::new(|| Shape::read(&metadata_schema()).expect("a test parses every built-in schema"));
 
-/// The namespace of an object that names none.
+/// The namespace of an object that sets none.
 pub(super) const DEFAULT_NAMESPACE: &str = "default";
 
-/// Loads a document; what it can't load becomes problems.
+/// Loads a document and reports whatever cannot be loaded.
 pub(super) fn load(
     origin: &Origin<'_>,
     value: Value,
@@ -106,7 +108,7 @@ fn load_one(
         Ok(identified) => identified,
         Err(faults) => {
             loaded.extend(guard::of_object(origin, &json, lines).map(|left| Loaded { models, ..left }));
-            // What variables left behind is not worth more problems.
+            // Errors that follow from an unset variable are not reported again.
             return problems.extend(faults.into_iter().filter(|_| origin.sound));
         }
     };
@@ -128,12 +130,12 @@ fn load_one(
     loaded.push(Loaded { resource, kind, name, json, metadata, models, file, lines, written });
 }
 
-/// An object of a kind that is served, with a name.
+/// An object with a supported kind and valid metadata.
 struct Identified<'a> {
     origin: Origin<'a>,
     known: &'static Known,
     metadata: Metadata,
-    /// The rest of the object.
+    /// The remaining fields.
     fields: Map<String, Value>,
 }
 
@@ -158,7 +160,7 @@ fn identify<'a>(origin: &Origin<'a>, json: &Value, lines: &Lines) -> Result<Iden
                 lines,
                 name,
                 value,
-                &format!("a text: {name} says what the object is"),
+                &format!("{name} to be a non-empty string"),
             ));
             String::new()
         }
@@ -183,7 +185,7 @@ fn identify<'a>(origin: &Origin<'a>, json: &Value, lines: &Lines) -> Result<Iden
     Ok(Identified { origin, known, metadata, fields })
 }
 
-/// The problem with a `kind` or a group that is not served, unless it belongs to another project.
+/// Reports a mistyped `kind` or group. Kinds that belong to another project are not reported here.
 fn mistyped(origin: &Origin<'_>, json: &Value, lines: &Lines) -> Option<Problem> {
     let written = |field: &str| json.get(field).map(brief).unwrap_or_default();
     let group = intended::group(json);
@@ -207,13 +209,13 @@ fn mistyped(origin: &Origin<'_>, json: &Value, lines: &Lines) -> Option<Problem>
     })
 }
 
-/// Of most kinds the name is left; a policy leaves its targets protected.
+/// The placeholder for an invalid resource. A policy keeps its targets, so that they can be disabled.
 fn rejected(known: &Known, json: &Value) -> Resource {
     RejectedPolicy::read(known.definition.kind, json)
         .map_or(Resource::Rejected, |policy| Resource::RejectedPolicy(Box::new(policy)))
 }
 
-/// The kind, if we serve it in this version.
+/// Finds the schema for a supported kind and version.
 fn find(
     origin: &Origin<'_>,
     lines: &Lines,
@@ -252,7 +254,7 @@ fn content(
     let mut value = Value::Object(fields);
     let mut faults = check(&mut value, &known.shape, "", &|path| lines.text(path));
     if !faults.is_empty() {
-        // In a Consumer a key may stand where its hash belongs.
+        // Redact Consumer key fields too, because a plaintext key may have been put in place of its hash.
         let is_hidden = |path: &str| match known.definition.kind {
             "Secret" => true,
             "Consumer" => {
@@ -267,12 +269,12 @@ fn content(
         return Err(origin.problems(lines, faults));
     }
     known.definition.read(value).map_err(|error| {
-        vec![origin.problem(lines, "", String::new(), &format!("a {}: {error}", known.definition.kind))]
+        vec![origin.problem(lines, "", String::new(), &format!("a valid {} ({error})", known.definition.kind))]
     })
 }
 
 impl<'a> Origin<'a> {
-    /// Once the kind is known, and the name if there is one, problems carry them.
+    /// Returns an origin whose problems are labelled with the kind, and the name if there is one.
     fn named(&self, kind: &str, metadata: Option<&Value>) -> Origin<'a> {
         let text = |name: &str| metadata.and_then(|metadata| metadata[name].as_str());
         let known = KNOWN.iter().find(|known| known.definition.kind == kind);

@@ -1,24 +1,24 @@
-//! Scalars: variables put in after parsing, so that a value can't become YAML, and plain texts read by the core
-//! schema of YAML 1.2.
+//! Substitutes variables in scalars and types unquoted scalars by the YAML 1.2 core schema. Substitution runs after
+//! parsing, so a variable's value cannot inject YAML.
 
 use serde_json::{Number, Value};
 
 use super::Variables;
 
-/// A text with its variables put in.
+/// A string after variable substitution.
 pub(super) struct Replaced {
     pub(super) text: String,
-    /// At least one variable was put in.
+    /// At least one variable was substituted.
     pub(super) any: bool,
 }
 
-/// Why a text could not be completed: what was found and what was expected.
+/// A variable that is unset or malformed: what was found and what was expected.
 pub(super) struct Unset {
     pub(super) value: String,
     pub(super) expected: String,
 }
 
-/// `${NAME}`, `${NAME:-default}`, and `$$` for a dollar sign; any other `$` is itself.
+/// Substitutes `${NAME}` and `${NAME:-default}`. `$$` is an escaped `$`, and any other `$` is literal.
 pub(super) fn replace(text: &str, variables: Variables<'_>) -> Result<Replaced, Unset> {
     let Some(variables) = variables else {
         return Ok(Replaced { text: text.to_owned(), any: false });
@@ -48,7 +48,7 @@ pub(super) fn replace(text: &str, variables: Variables<'_>) -> Result<Replaced, 
     Ok(Replaced { text: out, any })
 }
 
-/// True when the text is one variable and nothing else.
+/// Whether the text is exactly one variable.
 pub(super) fn is_one_variable(text: &str) -> bool {
     text.strip_prefix("${")
         .and_then(|rest| rest.strip_suffix('}'))
@@ -78,11 +78,12 @@ fn lookup(inside: &str, variables: &dyn Fn(&str) -> Option<String>) -> Result<St
 fn malformed(found: &str) -> Unset {
     Unset {
         value: crate::problem::shown(&format!("${found}")),
-        expected: "${NAME} or ${NAME:-default}; write $${ for the signs themselves".to_owned(),
+        expected: "${NAME} or ${NAME:-default} (write $${ for a literal ${)".to_owned(),
     }
 }
 
-/// A plain scalar by the core schema (YAML 1.2.2, section 10.3.2). Numbers that JSON lacks stay texts.
+/// Types an unquoted scalar by the core schema (YAML 1.2.2, section 10.3.2). Numbers that JSON cannot hold stay
+/// strings.
 pub(super) fn plain(text: &str) -> Value {
     match text {
         "" | "~" | "null" | "Null" | "NULL" => return Value::Null,

@@ -1,14 +1,12 @@
-//! What people may leave out in files of their own, filled in before a document is read as an API server has it.
+//! Expands the shorthands that configuration files allow into the form that the Kubernetes API server would store.
 //!
-//! | written | read |
+//! | shorthand | expansion |
 //! | --- | --- |
-//! | no `apiVersion` | the one in which the kind is stored |
+//! | no `apiVersion` | the kind's storage version |
 //! | `models: [gpt-5, "claude-*"]` in a route's rule | `matches` on `x-ai-eg-model` |
 //! | `model: gpt-5` of a route's backend | `modelNameOverride` |
 //! | `key: TEXT` of a Consumer, without a `name` | its `hash`, and a name |
 //! | a Budget's `limit: 100 USD`, without a `unit` | `unit: cost` |
-
-use std::fmt::Write as _;
 
 use ring::digest::{SHA256, digest};
 use serde_json::{Map, Value, json};
@@ -17,7 +15,7 @@ use super::lines::Lines;
 use crate::resources::kinds;
 use crate::snapshot::MODEL_HEADER;
 
-/// Fills in what was left out. Whatever is not as it should be stays as it is, and is told of as in any resource.
+/// Expands all shorthands. Invalid input is left unchanged for schema validation to report.
 pub(super) fn complete(object: &mut Value, lines: &Lines) {
     let Some(kind) = object["kind"].as_str().map(str::to_owned) else { return };
     if let (None, Some(known)) = (object.get("apiVersion"), kinds().iter().find(|known| known.kind == kind)) {
@@ -42,14 +40,14 @@ pub(super) fn complete(object: &mut Value, lines: &Lines) {
     }
 }
 
-/// The names in each rule's `models`. Call it before [`complete`], which replaces the field.
+/// The names in each rule's `models`. Call it before `expand`, which replaces the field.
 pub(super) fn models(object: &Value) -> Vec<Vec<String>> {
     let names =
         |rule: &Value| listed(&rule["models"]).iter().filter_map(Value::as_str).map(str::to_owned).collect();
     listed(&object["spec"]["rules"]).iter().map(names).collect()
 }
 
-/// A single value is a list of one.
+/// Treats a single value as a list of one.
 fn listed(value: &Value) -> &[Value] {
     value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice)
 }
@@ -75,7 +73,7 @@ fn rule(rule: &mut Map<String, Value>) {
     rule.insert("matches".to_owned(), matches.into());
 }
 
-/// `*` stands for any run of characters, as in budgets.
+/// The header match for a model name. `*` matches any sequence of characters, as in budgets.
 pub(super) fn header(model: &str) -> Value {
     if !model.contains('*') {
         return json!({"name": MODEL_HEADER, "value": model});
@@ -95,15 +93,15 @@ fn escaped(text: &str) -> String {
     escaped
 }
 
-/// The key itself goes no further than here.
+/// Replaces a plaintext `key` with its hash, so that the key is not kept in the resource.
 fn key(key: &mut Map<String, Value>, at: usize, lines: &Lines) {
     let Some(value) = key.remove("key") else { return };
     if key.contains_key("hash") {
-        // One too many, which is told without its text.
+        // Both `key` and `hash` are set. Leave an empty `key`, so that validation reports it without the secret.
         key.insert("key".to_owned(), "".into());
         return;
     }
-    // A key of digits is a number to YAML.
+    // YAML parses an all-digit key as a number.
     let as_written = lines.text(&format!("spec.apiKeys[{at}].key")).map(str::to_owned);
     let text = as_written.or_else(|| match value {
         Value::String(text) => Some(text),
@@ -111,10 +109,7 @@ fn key(key: &mut Map<String, Value>, at: usize, lines: &Lines) {
         Value::Null | Value::Bool(_) | Value::Array(_) | Value::Object(_) => None,
     });
     let hash = text.filter(|text| !text.is_empty()).map_or_else(String::new, |text| {
-        digest(&SHA256, text.as_bytes()).as_ref().iter().fold("sha256:".to_owned(), |mut hash, byte| {
-            write!(hash, "{byte:02x}").expect("writing to a string cannot fail");
-            hash
-        })
+        format!("sha256:{}", hex::encode(digest(&SHA256, text.as_bytes())))
     });
     key.insert("hash".to_owned(), hash.into());
     key.entry("name").or_insert_with(|| format!("key-{}", at + 1).into());

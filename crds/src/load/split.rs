@@ -1,20 +1,21 @@
-//! Cuts a text into documents at the lines that YAML keeps for that, so that a fault in one leaves the others whole.
+//! Splits text into YAML documents, so that a syntax error in one does not affect the others.
 //!
-//! A line that begins with `---` is a document's beginning even inside a block text (YAML 1.2.2, section 9.1.2), hence
-//! no parser is needed to find them.
+//! No parser is needed: a line that begins with `---` starts a document even inside a block scalar (YAML 1.2.2, section
+//! 9.1.2).
 
 /// One document.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Document<'a> {
     pub(super) text: &'a str,
-    /// Of the whole text, counted from 1.
+    /// The line number in the whole text, starting at 1.
     pub(super) first_line: usize,
 }
 
-/// Editors of Windows put it first in a file; files put together have it before any document (YAML 1.2.2, section 5.2).
+/// Windows editors start files with it, so concatenated files can have it before any document (YAML 1.2.2, section
+/// 5.2).
 const BYTE_ORDER_MARK: char = '\u{feff}';
 
-/// The documents that hold anything but comments and directives.
+/// Returns the documents that contain more than comments and directives.
 pub(super) fn documents(text: &str) -> Vec<Document<'_>> {
     let mut documents = Vec::new();
     let (mut start, mut first_line, mut at) = (0, 1, 0);

@@ -1,7 +1,7 @@
-//! A resource as it was written, to be kept and read again elsewhere: its text and the variables that were put into it.
+//! The source of a resource: its text and the values of its variables, so that it can be stored and loaded on another
+//! node.
 //!
-//! Read again it gives the same resource and the same problems, with the same lines. What may be shown of it to people is
-//! the same without its secrets.
+//! Loading it again gives the same resource and problems, with the same line numbers. Secrets are redacted for display.
 
 use std::collections::BTreeMap;
 
@@ -11,39 +11,39 @@ use serde_json::{Map, Value};
 use super::{Document, Loaded, read_document};
 use crate::problem::Problem;
 
-/// Stands in the place of what is secret.
+/// Replaces a secret value.
 const REDACTED: &str = "REDACTED";
-/// Of a Secret, these say nothing secret.
+/// The fields of a Secret that are safe to display.
 const OPEN_FIELDS: [&str; 4] = ["apiVersion", "kind", "type", "immutable"];
 const OPEN_METADATA: [&str; 5] = ["name", "namespace", "labels", "creationTimestamp", "uid"];
 
-/// One resource as it was written.
+/// The source text of one resource and the values of its variables.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Written {
-    /// The file's name, as the reader gave it.
+    /// The file name that the caller passed in.
     pub file: String,
-    /// Where the text begins in it, counted from 1.
+    /// The line on which the text begins, starting at 1.
     pub line: usize,
-    /// Names it where nothing better is known.
+    /// Identifies the document in problems if the resource's name is unknown.
     pub(super) label: String,
     pub(super) text: String,
-    /// What `${NAME}` stood for when it was read. None: `$` means nothing.
+    /// The variable values at the time of loading. `None` disables substitution.
     pub(super) variables: Option<BTreeMap<String, String>>,
-    /// It was an item of a list: its text was made from what had been read.
+    /// Set for a list item, whose text was generated from the parsed list.
     pub(super) item: Option<Item>,
 }
 
-/// What is no longer to be seen in an item's text.
+/// Facts about the enclosing list that an item's generated text no longer shows.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Item {
-    /// Variables went into the list.
+    /// Variables were substituted in the list, so any value may be secret.
     pub(super) hidden: bool,
-    /// All of them were set.
+    /// All variables in the list were set.
     pub(super) sound: bool,
 }
 
 impl Written {
-    /// Reads it again.
+    /// Loads the resource again.
     pub fn load(&self) -> (Option<Loaded>, Vec<Problem>) {
         let variable = |name: &str| self.variables.as_ref().and_then(|all| all.get(name).cloned());
         let document = Document {
@@ -57,41 +57,42 @@ impl Written {
         (loaded.pop(), problems)
     }
 
-    /// A resource without variables.
+    /// Creates a source without variable substitution.
     pub fn plain(file: &str, text: &str) -> Self {
         let (file, label, text) = (file.to_owned(), "document 1".to_owned(), text.to_owned());
         Self { file, line: 1, label, text, variables: None, item: None }
     }
 
-    /// The same resource with another text, in which its variables mean what they did.
+    /// Returns a copy with another text and the same variable values.
     #[must_use]
     pub fn with_text(&self, text: &str) -> Self {
         Self { text: text.to_owned(), ..self.clone() }
     }
 
-    /// What was written, with the names of variables: secrets may stand there. None where it can't be read.
+    /// Parses the text without substituting variables, or returns `None` if it is invalid. The result may contain
+    /// secrets.
     pub fn as_written(&self) -> Option<Value> {
         super::yaml::read(&self.text, self.line, None).ok().and_then(|(tree, _)| tree).map(|(value, _)| value)
     }
 
-    /// Whether it was written so: what it says is then known.
+    /// Whether the source text equals `text`.
     pub fn is_text(&self, text: &str) -> bool {
         self.text == text
     }
 
-    /// Whether variables were put in: any of its values may be secret.
+    /// Whether variables were substituted, in which case any value may be secret.
     pub fn has_variables(&self) -> bool {
         let put_in = self.variables.as_ref().is_some_and(|all| !all.is_empty());
         put_in || self.item.is_some_and(|item| item.hidden)
     }
 
-    /// As people may see it: variables as they were written, and nothing of what a Secret holds.
+    /// The resource for display: variables are not substituted, and Secret values and API keys are redacted.
     pub fn shown(&self) -> Value {
         let Some(mut value) = self.as_written() else { return Value::Null };
         if value["kind"] == "Secret" || self.item.is_some_and(|item| item.hidden) {
             redact_object(&mut value);
         }
-        // Whatever the kind says: it may be mistyped.
+        // Redact API keys for every kind, because the kind may be mistyped.
         let keys = value.pointer_mut("/spec/apiKeys").and_then(Value::as_array_mut).into_iter().flatten();
         for (name, field) in keys.filter_map(Value::as_object_mut).flatten() {
             if !is_open_of_key(name, field) {
@@ -104,11 +105,12 @@ impl Written {
 
 impl std::fmt::Debug for Written {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Written({}:{}, {} bytes)", self.file, self.line, self.text.len())
+        write!(f, "ResourceSource({}:{}, {} bytes)", self.file, self.line, self.text.len())
     }
 }
 
-/// Whether a field of a Consumer's key says nothing secret: a key may stand where its hash belongs, or under a misspelt name.
+/// Whether a field of a Consumer's API key is safe to display. A plaintext key may be in `hash` or in a misspelled
+/// field.
 fn is_open_of_key(name: &str, value: &Value) -> bool {
     let text = value.as_str().unwrap_or_default();
     match name {
@@ -118,7 +120,7 @@ fn is_open_of_key(name: &str, value: &Value) -> bool {
     }
 }
 
-/// Unknown fields may be misspelt ones: only what is known to be harmless stays.
+/// Redacts all but the known safe fields, because an unknown field may be a misspelled secret one.
 fn redact_object(value: &mut Value) {
     let Some(fields) = value.as_object_mut() else { return redact(value) };
     for (name, field) in fields.iter_mut() {
@@ -138,7 +140,7 @@ fn redact_but(fields: &mut Map<String, Value>, open: &[&str]) {
     }
 }
 
-/// Keys stay: they are names.
+/// Redacts every value and keeps the mapping keys.
 fn redact(value: &mut Value) {
     match value {
         Value::Object(fields) => fields.values_mut().for_each(redact),

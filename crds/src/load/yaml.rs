@@ -1,4 +1,4 @@
-//! One YAML document to a JSON value and the line of every node, with bounds against bombs.
+//! Parses one YAML document into a JSON value and the line of every node. Depth and size limits stop alias bombs.
 
 use std::collections::HashMap;
 
@@ -9,7 +9,7 @@ use super::Variables;
 use super::lines::{Children, Lines};
 use super::scalar;
 
-/// What is wrong with a document, or with a scalar in it.
+/// An error in a document or in one of its scalars.
 #[derive(Debug)]
 pub(super) struct DocumentFault {
     pub(super) line: usize,
@@ -18,15 +18,15 @@ pub(super) struct DocumentFault {
     pub(super) expected: String,
 }
 
-/// A value and where it stands.
+/// A value and its source lines.
 pub(super) type Tree = (Value, Lines);
 
-/// Deepest nesting. Deeper than any resource, and safe for the recursion of those who read the value.
+/// The maximum nesting depth: deeper than any resource, and safe for recursive code.
 const DEPTH: usize = 64;
-/// Most nodes of one document, those that aliases repeat included.
+/// The maximum number of nodes in a document, with aliases expanded.
 const NODES: usize = 500_000;
 
-/// Reads one document. Faults of single scalars (variables that are not set) come beside the value, all of them.
+/// Parses one document. Variable errors do not stop parsing, and are all returned with the value.
 pub(super) fn read(
     text: &str,
     first_line: usize,
@@ -49,12 +49,12 @@ pub(super) fn read(
     Ok((reader.root, reader.faults))
 }
 
-/// What a line that is no YAML should have been. The braces of a variable mean a mapping where one is open already.
+/// The `expected` text for a syntax error. Inside a flow collection, YAML reads the braces of `${NAME}` as a mapping.
 fn expected(line: &str) -> &'static str {
     if line.contains("${") {
-        "YAML, in which a variable inside { } or [ ] is quoted: \"${NAME}\""
+        "valid YAML (inside { } or [ ], quote variables: \"${NAME}\")"
     } else {
-        "YAML"
+        "valid YAML"
     }
 }
 
@@ -69,7 +69,7 @@ struct Reader<'v> {
     faults: Vec<DocumentFault>,
 }
 
-/// A collection that is being read.
+/// A collection that is still being parsed.
 struct Open {
     anchor: usize,
     line: usize,
@@ -102,7 +102,7 @@ impl Reader<'_> {
             }
             Event::Alias(anchor) => {
                 let Some((tree, size)) = self.anchors.get(&anchor).cloned() else {
-                    return Err(fault(line, "", "an alias of an anchor that is complete"));
+                    return Err(fault(line, "", "an alias to an anchor that is fully defined before it"));
                 };
                 let before = self.nodes;
                 self.count(size, line)?;
@@ -122,7 +122,7 @@ impl Reader<'_> {
 
     fn begin(&mut self, anchor: usize, line: usize, kind: OpenKind) -> Result<(), DocumentFault> {
         if self.open.len() >= DEPTH {
-            return Err(fault(line, "", &format!("at most {DEPTH} levels")));
+            return Err(fault(line, "", &format!("at most {DEPTH} levels of nesting")));
         }
         let nodes_before = self.nodes;
         self.count(1, line)?;
@@ -147,7 +147,7 @@ impl Reader<'_> {
         self.complete(tree, anchor, line, nodes_before)
     }
 
-    /// A node is whole: it goes into the collection that is open, or is the document.
+    /// Adds a finished node to the open collection, or makes it the root.
     fn complete(
         &mut self,
         tree: Tree,
@@ -158,9 +158,9 @@ impl Reader<'_> {
         if anchor > 0 {
             self.anchors.insert(anchor, (tree.clone(), self.nodes - nodes_before));
         }
-        // The depth of what an alias repeats is not known; a value too deep is refused as a whole.
+        // An alias can expand to a deep value, so check the total depth here.
         if self.open.len() + depth(&tree.0, DEPTH) > DEPTH {
-            return Err(fault(line, "", &format!("at most {DEPTH} levels")));
+            return Err(fault(line, "", &format!("at most {DEPTH} levels of nesting")));
         }
         let Some(open) = self.open.last_mut() else {
             self.root = Some(tree);
@@ -176,9 +176,9 @@ impl Reader<'_> {
                 Some((name, _)) if name == "<<" => merged.push(tree),
                 Some((name, key_line)) => {
                     if fields.insert(name.clone(), tree.0).is_some() {
-                        return Err(fault(key_line, &name, "each key once in a mapping"));
+                        return Err(fault(key_line, &name, "unique keys in a mapping"));
                     }
-                    // A mapping's first line is the one after its key: the key is where people look.
+                    // Record the line of the key, because a nested mapping starts on the line after it.
                     lines.push((name, Lines { line: key_line, ..tree.1 }));
                 }
             },
@@ -198,12 +198,12 @@ impl Reader<'_> {
             None => style != ScalarStyle::Plain,
             Some(tag) if tag.is_yaml_core_schema() => tag.suffix == "str",
             Some(tag) => {
-                return Err(fault(line, &format!("{}{}", tag.handle, tag.suffix), "no tags but YAML's own"));
+                return Err(fault(line, &format!("{}{}", tag.handle, tag.suffix), "a standard YAML tag"));
             }
         };
         let lines = |from_variable| Lines { line, from_variable, ..Lines::default() };
         match scalar::replace(text, self.variables) {
-            // A text around a variable is a text, whatever the variable holds.
+            // A variable with text around it is always a string, whatever its value.
             Ok(replaced) if is_text || (replaced.any && !scalar::is_one_variable(text)) => {
                 Ok((Value::String(replaced.text), lines(replaced.any)))
             }
@@ -227,7 +227,7 @@ impl Reader<'_> {
         Ok(())
     }
 
-    /// The path of the node that comes next.
+    /// The path of the next node.
     fn path(&self) -> String {
         let mut path = String::new();
         for open in &self.open {
@@ -241,7 +241,7 @@ impl Reader<'_> {
     }
 }
 
-/// `<<: *defaults`, as the tools of this field read it: fields that are there win.
+/// Applies a merge key (`<<: *defaults`). Fields that are already set take precedence.
 fn merge(fields: &mut Map<String, Value>, lines: &mut Vec<(String, Lines)>, (value, from): Tree) {
     match (value, from.children) {
         (Value::Object(more), Children::Map(more_lines)) => {
@@ -256,7 +256,7 @@ fn merge(fields: &mut Map<String, Value>, lines: &mut Vec<(String, Lines)>, (val
             items.into_iter().zip(item_lines).for_each(|tree| merge(fields, lines, tree));
         }
         (other, _) => {
-            // Not something that can be merged: left as a field, which the schema then refuses.
+            // A value that cannot be merged stays as a field, which schema validation then rejects.
             fields.insert("<<".to_owned(), other);
         }
     }
@@ -278,9 +278,9 @@ fn depth(value: &Value, most: usize) -> usize {
 fn key_text(key: &Value, line: usize) -> Result<String, DocumentFault> {
     match key {
         Value::String(text) => Ok(text.clone()),
-        Value::Null => Err(fault(line, "nothing", "a text as the key")),
+        Value::Null => Err(fault(line, "null", "a string as the key")),
         Value::Bool(_) | Value::Number(_) => Ok(key.to_string()),
-        Value::Array(_) | Value::Object(_) => Err(fault(line, "a collection", "a text as the key")),
+        Value::Array(_) | Value::Object(_) => Err(fault(line, "a collection", "a string as the key")),
     }
 }
 

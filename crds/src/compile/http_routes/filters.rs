@@ -1,4 +1,4 @@
-//! What HTTPRoutes change on the way.
+//! Compiles HTTPRoute filters: header modifiers, URL rewrites and redirects.
 
 use http::{HeaderName, HeaderValue};
 
@@ -9,9 +9,9 @@ use crate::resources::{
 };
 use crate::snapshot::{HeaderChanges, HttpChanges, PathChange, Redirect};
 
-/// The status of a redirect that says none (Gateway API).
+/// The default redirect status in Gateway API.
 const FOUND: u16 = 302;
-/// Those that there are.
+/// The allowed redirect statuses.
 const REDIRECTS: [u16; 5] = [301, 302, 303, 307, 308];
 
 /// All filters of a rule, or of a backend.
@@ -24,7 +24,7 @@ pub(super) struct Filters {
 }
 
 impl Filters {
-    /// None: one of them can't be kept, and requests must not pass without it.
+    /// Returns `None` if a filter is invalid or unsupported. Requests must not be proxied without it.
     pub(super) fn read(
         loaded: &Loaded,
         (path, filters): (&str, &[HttpRouteFilter]),
@@ -48,7 +48,7 @@ impl Filters {
             response_header_modifier,
             url_rewrite,
             request_redirect,
-            .. // Told by their type, and not served.
+            .. // Unsupported filters are reported by their type.
         } = filter;
         match filter_type.as_str() {
             "RequestHeaderModifier" => {
@@ -78,7 +78,7 @@ impl Filters {
                 let served = "RequestHeaderModifier, ResponseHeaderModifier, URLRewrite or RequestRedirect";
                 Err((
                     ".type",
-                    format!("{served}: {other} is not served, and requests do not pass without it"),
+                    format!("{served} ({other} is not supported, so the affected requests fail)"),
                 ))
             }
         }
@@ -86,7 +86,7 @@ impl Filters {
 }
 
 fn missing(field: &str) -> (&'static str, String) {
-    ("", format!("the field {field}, which its type names"))
+    ("", format!("the field {field}, which this filter type requires"))
 }
 
 fn read_headers(written: Option<&HeaderModifier>, into: &mut HeaderChanges) -> Result<(), String> {
@@ -98,13 +98,13 @@ fn read_headers(written: Option<&HeaderModifier>, into: &mut HeaderChanges) -> R
         if let (Ok(name), Ok(value)) = read {
             Ok((name, value))
         } else {
-            Err(format!("a header: {} is none", &**name))
+            Err(format!("a valid header name and value ({} is invalid)", &**name))
         }
     };
     into.set.extend(set.iter().map(header).collect::<Result<Vec<_>, _>>()?);
     into.add.extend(add.iter().map(header).collect::<Result<Vec<_>, _>>()?);
     let name = |name: &String| {
-        HeaderName::from_bytes(name.as_bytes()).map_err(|_| format!("names of headers: {name} is none"))
+        HeaderName::from_bytes(name.as_bytes()).map_err(|_| format!("valid header names ({name} is invalid)"))
     };
     into.remove.extend(remove.iter().map(name).collect::<Result<Vec<_>, _>>()?);
     Ok(())

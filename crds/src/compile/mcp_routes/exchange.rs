@@ -1,13 +1,12 @@
-//! What servers of tools are shown that has to be made for each request: tokens of users, and signatures.
+//! Compiles the MCP server credentials that are computed per request: exchanged user tokens and AWS signatures.
 
 use std::time::Duration;
 
-use super::servers::Fault;
 use crate::compile::endpoints::Site;
 use crate::compile::index::Index;
 use crate::compile::{aws, certificates};
 use crate::load::Loaded;
-use crate::problem::shown;
+use crate::problem::{FieldError, shown};
 use crate::resources::{
     AI_GROUP, AwsCredentials, McpActorJwt, McpActorToken, McpAwsCredentials, McpClientAuth, McpRouteSpec,
     McpTokenExchange, SecretReference, SigningAlgorithm,
@@ -15,18 +14,18 @@ use crate::resources::{
 use crate::snapshot::{Actor, Aws, Endpoint, Sensitive, TokenExchange};
 
 const ACCESS_TOKEN: &str = "urn:ietf:params:oauth:token-type:access_token";
-/// How long a token is good that is made here, if nothing is said.
+/// The default lifetime of an actor JWT that the gateway signs.
 const LIFE_S: u32 = 300;
 
-/// How a user's token is exchanged.
+/// Compiles the OAuth token exchange (RFC 8693) for an MCP server.
 pub(super) fn read(
     index: &Index<'_>,
     (loaded, spec): (&Loaded, &McpRouteSpec),
     exchange: &McpTokenExchange,
-) -> Result<TokenExchange, Fault> {
+) -> Result<TokenExchange, FieldError> {
     let path = ".securityPolicy.tokenExchange";
     if spec.security_policy.as_ref().is_none_or(|policy| policy.oauth.is_none()) {
-        let what = "a route with securityPolicy.oauth: without it there is no user's token to exchange";
+        let what = "securityPolicy.oauth on the route (it provides the user token to exchange)";
         return Err((path.to_owned(), String::new(), what.to_owned()));
     }
     let McpTokenExchange {
@@ -40,7 +39,7 @@ pub(super) fn read(
         client_auth,
         cache,
     } = exchange;
-    let secret = |field: &str, reference: &SecretReference, key: &str| -> Result<Sensitive, Fault> {
+    let secret = |field: &str, reference: &SecretReference, key: &str| -> Result<Sensitive, FieldError> {
         let from = (AI_GROUP, "MCPRoute", loaded.name.namespace.as_str());
         let found = certificates::secret(index, from, reference);
         let text = found.and_then(|found| certificates::text(found, key, &mut Vec::new()));
@@ -48,7 +47,7 @@ pub(super) fn read(
     };
     let client = client_auth.as_ref().map(|McpClientAuth { client_id, client_secret_ref }| {
         let secret = secret("clientAuth.clientSecretRef", client_secret_ref, "clientSecret")?;
-        Ok::<_, Fault>((client_id.clone(), secret))
+        Ok::<_, FieldError>((client_id.clone(), secret))
     });
     let actor = actor_token.as_ref().map(|McpActorToken { secret_ref, client_assertion_jwt }| {
         if let Some(reference) = secret_ref {
@@ -60,7 +59,7 @@ pub(super) fn read(
         let McpActorJwt { issuer, subject, private_key_ref, signing_algorithm, lifetime } = made;
         let algorithm = signing_algorithm.unwrap_or(SigningAlgorithm::RS256);
         if algorithm == SigningAlgorithm::ES512 {
-            let what = "another algorithm: the curve of ES512 is not had here".to_owned();
+            let what = "another algorithm (ES512 is not supported)".to_owned();
             return Err((format!("{path}.{field}.signingAlgorithm"), "ES512".to_owned(), what));
         }
         Ok(Actor::Signed {
@@ -88,12 +87,12 @@ pub(super) fn read(
     })
 }
 
-/// How requests to one of Amazon's services are signed.
+/// Compiles the request signing settings for an MCP server hosted by AWS.
 pub(super) fn signed(
     index: &Index<'_>,
     loaded: &Loaded,
     (credentials, site): (&McpAwsCredentials, &Site),
-) -> Result<Aws, Fault> {
+) -> Result<Aws, FieldError> {
     let McpAwsCredentials { region, service, credentials_file, .. } = credentials;
     let path = ".securityPolicy.awsCredentials";
     let written = AwsCredentials {
@@ -106,7 +105,7 @@ pub(super) fn signed(
         let what = problems.pop().map_or_else(String::new, |problem| problem.expected);
         (format!("{path}.credentialsFile"), String::new(), what)
     })?;
-    // `aws-mcp.us-east-1.api.aws`
+    // The default service is the first label of the host, such as `aws-mcp` in `aws-mcp.us-east-1.api.aws`.
     let of_address = site.endpoints.iter().find_map(|endpoint| match endpoint {
         Endpoint::Host { host, .. } => Some(host.split('.').next()?.to_owned()),
         Endpoint::Unix { .. } => None,

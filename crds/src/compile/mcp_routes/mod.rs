@@ -1,4 +1,5 @@
-//! MCPRoutes: servers of tools behind one path. Each is a rule of its own for budgets, prices and the ledger.
+//! Compiles MCPRoutes, which serve several MCP servers at one path. Each server gets its own rule for budgets, prices
+//! and the ledger.
 
 mod exchange;
 mod permissions;
@@ -20,32 +21,32 @@ use crate::snapshot::{
 };
 use servers::Read;
 
-/// Where clients find a route if nothing is said.
+/// The default path of an MCPRoute.
 const PATH: &str = "/mcp";
-/// RFC 9728, section 3.1: the path of the resource follows.
+/// RFC 9728, section 3.1. The path of the resource is appended.
 const RESOURCE_METADATA: &str = "/.well-known/oauth-protected-resource";
-/// RFC 8414, section 3.1: where older clients look for it.
+/// RFC 8414, section 3.1. Older clients look for the issuer's metadata here.
 const ISSUER_METADATA: &str = "/.well-known/oauth-authorization-server";
 
-/// What routes are compiled against.
+/// The inputs for compiling MCPRoutes.
 pub(super) struct Context<'a, 'i> {
     pub(super) index: &'i Index<'a>,
     pub(super) sites: &'i Sites<'a, 'i>,
     pub(super) guards: &'i Guards,
 }
 
-/// What holds wherever the route hangs.
+/// The route settings that are the same at every Gateway.
 struct Common<'a> {
     path: String,
     conditions: Vec<HeaderMatch>,
     selector: Option<Arc<Permissions>>,
     authorization: Option<Arc<Permissions>>,
     oauth: Option<&'a McpOauth>,
-    /// What it asks of callers itself, in place of what its Gateway does.
+    /// The route's own authentication, which overrides the Gateway's.
     access: Option<Arc<Access>>,
 }
 
-/// Compiles a route. One of which a check can't be done is not served.
+/// Compiles a route. The route is not served if one of its access checks cannot be enforced.
 pub(super) fn compile(
     context: &Context<'_, '_>,
     route: &AttachedRoute<'_, McpRouteSpec>,
@@ -68,7 +69,7 @@ fn read<'a>(
 ) -> Option<Common<'a>> {
     let (loaded, spec) = (route.loaded, route.spec);
     if spec.backend_traffic_policy.is_some() {
-        problems.push(loaded.not_honoured("spec.backendTrafficPolicy", "nothing: limits are Budgets"));
+        problems.push(loaded.not_honoured("spec.backendTrafficPolicy", "a Budget instead"));
     }
     let policy = spec.security_policy.as_ref();
     let access = policy.map(|policy| security::oauth::access(context.index, loaded, policy, problems));
@@ -97,7 +98,7 @@ fn read<'a>(
     })
 }
 
-/// Serves it at some listeners of a Gateway.
+/// Adds the route's rules and paths for some listeners of a Gateway.
 fn serve(
     context: &Context<'_, '_>,
     (route, hanging): (&AttachedRoute<'_, McpRouteSpec>, &Hanging<'_>),
@@ -147,14 +148,14 @@ fn serve(
     }));
     let mut places = vec![(path.clone(), rule(all, None, access), served)];
     if let Some(oauth) = oauth {
-        // Whoever has no token yet reads there which one to get.
+        // The discovery documents need no authentication: clients read them to learn how to get a token.
         let open = rule(Vec::new(), None, None);
         let resource = security::oauth::resource_metadata(oauth);
-        for place in [format!("{RESOURCE_METADATA}{path}"), RESOURCE_METADATA.to_owned()] {
-            places.push((place, Arc::clone(&open), McpPlace::Resource(resource.clone())));
+        for path in [format!("{RESOURCE_METADATA}{path}"), RESOURCE_METADATA.to_owned()] {
+            places.push((path, Arc::clone(&open), McpPlace::Resource(resource.clone())));
         }
-        for place in [format!("{ISSUER_METADATA}{path}"), ISSUER_METADATA.to_owned()] {
-            places.push((place, Arc::clone(&open), McpPlace::Issuer(security::oauth::discovered(oauth))));
+        for path in [format!("{ISSUER_METADATA}{path}"), ISSUER_METADATA.to_owned()] {
+            places.push((path, Arc::clone(&open), McpPlace::Issuer(security::oauth::discovered(oauth))));
         }
     }
     for (path, rule, place) in places {

@@ -1,15 +1,15 @@
-//! Rules on who sees which servers, and who may ask them for what. A route whose rules can't be read is not served: what they
-//! were to guard stays closed.
+//! Compiles the rules for which MCP servers a client can see and which tools it can call. A route with an invalid rule
+//! is not served.
 
 use crate::load::Loaded;
 use crate::problem::{Problem, shown};
 use crate::resources::{BackendSelector, McpAuthorization, McpRuleSpec, SelectorRule, VerdictText};
 use crate::snapshot::{McpClaim, McpCondition, McpRule, McpTool, Permissions, Verdict};
 
-/// Its problem was told.
+/// A rule is invalid, and its problem has been reported.
 pub(super) struct Untellable;
 
-/// Which servers a client gets to see.
+/// Compiles `backendSelector`, which selects the servers that a client can see.
 pub(super) fn visible(
     loaded: &Loaded,
     selector: &BackendSelector,
@@ -25,7 +25,7 @@ pub(super) fn visible(
     Ok(Permissions { otherwise: verdict(*default_action, Verdict::Deny), rules: read })
 }
 
-/// Who may do what.
+/// Compiles the authorization rules for tool calls.
 pub(super) fn allowed(
     loaded: &Loaded,
     written: &McpAuthorization,
@@ -75,7 +75,7 @@ fn condition(
             problems.push(loaded.problem(
                 &format!("{path}.cel"),
                 shown(text),
-                format!("a CEL expression: {what}"),
+                format!("a valid CEL expression ({what})"),
             ));
             Err(Untellable)
         }

@@ -1,4 +1,4 @@
-//! Servers of tools: where each is, what it is called, and what of it is shown.
+//! Compiles the MCP servers of a route: address, name, credentials, and tool and prompt filters.
 
 use http::HeaderName;
 use regex::Regex;
@@ -11,7 +11,7 @@ use crate::compile::grants::{Grants, Reference};
 use crate::compile::http_routes::{Http, backend};
 use crate::compile::index::Index;
 use crate::load::Loaded;
-use crate::problem::{Problem, shown};
+use crate::problem::{FieldError, Problem, shown};
 use crate::resources::{
     AI_GROUP, ForwardedHeader, Injection, McpApiKey, McpBackendRef, McpBackendSecurity, McpRouteSpec,
     NameSelector, PrefixMode,
@@ -21,16 +21,16 @@ use crate::snapshot::{
     Sensitive,
 };
 
-/// Where a server is found if nothing is said.
+/// The default path of an MCP server.
 const PATH: &str = "/mcp";
 
-/// A server, and how it is called.
+/// An MCP server and the backend that serves it.
 pub(super) struct Read {
     pub(super) candidate: Candidate,
     pub(super) server: McpServer,
 }
 
-/// Every server that can be called.
+/// Compiles every valid server and reports the others.
 pub(super) fn read_servers(
     context: &Context<'_, '_>,
     loaded: &Loaded,
@@ -51,10 +51,10 @@ pub(super) fn read_servers(
             }
         }
     }
-    // Whose a name is must be told by the name alone.
+    // A tool's name alone must identify its server.
     let open = |one: &&Read| !one.server.is_prefixed && !one.server.tools.is_a_list();
     if servers.iter().filter(open).count() > 1 {
-        let what = "toolSelector.include for each server but one: without prefixes nothing else tells whose a tool is";
+        let what = "toolSelector.include on all unprefixed servers but one (otherwise tool names are ambiguous)";
         let problem = loaded.problem("spec.prefixMode", "Never", what);
         if !problems.contains(&problem) {
             problems.push(problem);
@@ -64,15 +64,12 @@ pub(super) fn read_servers(
     servers
 }
 
-/// What is wrong: field, value, and what was expected.
-pub(super) type Fault = (String, String, String);
-
 fn read_server(
     context: &Context<'_, '_>,
     loaded: &Loaded,
     (spec, reference): (&McpRouteSpec, &McpBackendRef),
     http: &mut Http,
-) -> Result<Read, Fault> {
+) -> Result<Read, FieldError> {
     let McpBackendRef {
         group,
         kind,
@@ -100,7 +97,7 @@ fn read_server(
     let called = port.map_or(called.clone(), |port| format!("{called}:{port}"));
     let aws = security_policy.as_ref().and_then(|policy| policy.aws_credentials.as_ref());
     let aws = aws.map(|aws| exchange::signed(context.index, loaded, (aws, &site))).transpose()?;
-    // Who is called in two ways is two backends.
+    // A different signing region needs a separate backend.
     let called = aws.as_ref().map_or(called.clone(), |aws| format!("{called}@{}", aws.region));
     let called = ResourceName::new(&*target.namespace, called);
     let backend = http.backend(called, |name| Backend { aws, ..backend(name, site) });
@@ -136,13 +133,13 @@ fn read_server(
     Ok(Read { candidate, server })
 }
 
-fn read_forwarded(headers: &[ForwardedHeader]) -> Result<Vec<(HeaderName, HeaderName)>, Fault> {
+fn read_forwarded(headers: &[ForwardedHeader]) -> Result<Vec<(HeaderName, HeaderName)>, FieldError> {
     let named = |text: &str| HeaderName::from_bytes(text.as_bytes()).ok();
     let mut forwarded = Vec::new();
     for (at, header) in headers.iter().enumerate() {
         let there = header.backend_header.as_deref().unwrap_or(&header.name);
         let (Some(here), Some(there)) = (named(&header.name), named(there)) else {
-            let what = "names of headers".to_owned();
+            let what = "valid header names".to_owned();
             return Err((format!(".forwardHeaders[{at}]"), shown(&header.name), what));
         };
         forwarded.push((here, there));
@@ -150,7 +147,7 @@ fn read_forwarded(headers: &[ForwardedHeader]) -> Result<Vec<(HeaderName, Header
     Ok(forwarded)
 }
 
-fn read_key(index: &Index<'_>, loaded: &Loaded, key: &McpApiKey) -> Result<McpKey, Fault> {
+fn read_key(index: &Index<'_>, loaded: &Loaded, key: &McpApiKey) -> Result<McpKey, FieldError> {
     let McpApiKey { secret_ref, inline, header, query_param, injection_policy } = key;
     let at = |field: &str| format!(".securityPolicy.apiKey.{field}");
     let value = match (secret_ref, inline) {
@@ -161,21 +158,21 @@ fn read_key(index: &Index<'_>, loaded: &Loaded, key: &McpApiKey) -> Result<McpKe
             certificates::text(found, "apiKey", &mut Vec::new()).map_err(fault)?
         }
         (None, Some(inline)) => Sensitive::new(inline.clone()),
-        (None, None) => return Err((at("secretRef"), String::new(), "a key".to_owned())),
+        (None, None) => return Err((at("secretRef"), String::new(), "secretRef or inline".to_owned())),
     };
     let place = match (header, query_param) {
         (_, Some(name)) => McpKeyPlace::Query(name.clone()),
         (Some(name), None) => match HeaderName::from_bytes(name.as_bytes()) {
             Ok(name) if name == http::header::AUTHORIZATION => McpKeyPlace::Bearer,
             Ok(name) => McpKeyPlace::Header(name),
-            Err(_) => return Err((at("header"), shown(name), "the name of a header".to_owned())),
+            Err(_) => return Err((at("header"), shown(name), "a valid header name".to_owned())),
         },
         (None, None) => McpKeyPlace::Bearer,
     };
     Ok(McpKey { value, place, only_if_absent: *injection_policy == Some(Injection::IfNotPresent) })
 }
 
-fn filter(selector: &NameSelector) -> Result<NameFilter, Fault> {
+fn filter(selector: &NameSelector) -> Result<NameFilter, FieldError> {
     let NameSelector { include, include_regex, exclude, exclude_regex } = selector;
     let names = |field: &str, exact: &Option<Vec<String>>, patterns: &Option<Vec<String>>| {
         if let Some(exact) = exact {
@@ -186,7 +183,7 @@ fn filter(selector: &NameSelector) -> Result<NameFilter, Fault> {
             let what = |_| (field.to_owned(), shown(text), "a regular expression (RE2)".to_owned());
             Regex::new(text).map_err(what)
         });
-        read.collect::<Result<_, Fault>>().map(|patterns| Some(Names::Patterns(patterns)))
+        read.collect::<Result<_, FieldError>>().map(|patterns| Some(Names::Patterns(patterns)))
     };
     Ok(NameFilter {
         include: names("includeRegex", include, include_regex)?,

@@ -1,9 +1,9 @@
-//! Limits as written to amounts of a unit: whole numbers, with k, M or G behind them, and sums of money.
+//! Parses limits: integers with an optional `k`, `M` or `G` suffix, and amounts of money.
 
 use tollgate_ratelimit::money::parse_usd;
 use tollgate_ratelimit::unit::{Amount, MOST_AMOUNT, Unit};
 
-/// Reads an amount; an error says what was expected.
+/// Parses an amount in the given unit. An error describes what was expected.
 pub fn read(text: &str, unit: &Unit) -> Result<Amount, String> {
     let is_money =
         text.trim_end().ends_with(|letter: char| letter.is_ascii_uppercase()) && text.contains(' ');
@@ -20,7 +20,7 @@ pub fn read(text: &str, unit: &Unit) -> Result<Amount, String> {
         | Unit::Expression(_)
             if is_money =>
         {
-            Err("a whole number: a sum of money is for the unit cost".to_owned())
+            Err("an integer (an amount of money requires unit: cost)".to_owned())
         }
         Unit::Requests
         | Unit::InputTokens
@@ -40,7 +40,7 @@ fn count(text: &str) -> Result<Amount, String> {
         None => (text, 1),
     };
     if digits.is_empty() || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
-        return Err("a whole number such as 100000, or with k, M or G behind it: 10M".to_owned());
+        return Err("an integer with an optional k, M or G suffix, such as 100000 or 10M".to_owned());
     }
     let amount = digits.parse::<Amount>().ok().and_then(|number| number.checked_mul(factor));
     amount.filter(|amount| *amount <= MOST_AMOUNT).ok_or_else(|| format!("at most {MOST_AMOUNT}"))
@@ -64,11 +64,11 @@ mod tests {
             ("2305843009213693953", &tokens,     Err("at most 2305843009213693952"), "one more"),
             ("9999999999999G",      &tokens,     Err("at most"),         "no overflow"),
             ("99999999999999999999999", &tokens, Err("at most"),         "more than 64 bits"),
-            ("1.5M",                &tokens,     Err("a whole number"),  "no parts"),
-            ("-1",                  &tokens,     Err("a whole number"),  "not less than nothing"),
-            ("10m",                 &tokens,     Err("a whole number"),  "a thousandth elsewhere"),
-            ("M",                   &tokens,     Err("a whole number"),  "no digits"),
-            ("250.00 USD",          &tokens,     Err("a sum of money is for the unit cost"), "money for tokens"),
+            ("1.5M",                &tokens,     Err("an integer with"), "no parts"),
+            ("-1",                  &tokens,     Err("an integer with"), "not less than nothing"),
+            ("10m",                 &tokens,     Err("an integer with"), "a thousandth elsewhere"),
+            ("M",                   &tokens,     Err("an integer with"), "no digits"),
+            ("250.00 USD",          &tokens,     Err("an amount of money requires unit: cost"), "money for tokens"),
             ("250.00 USD",          &Unit::Cost, Ok(250_000_000_000),    "money"),
             ("250",                 &Unit::Cost, Err("a sum in USD"),    "dollars are not guessed"),
             ("250.00 EUR",          &Unit::Cost, Err("a sum in USD"),    "another currency"),

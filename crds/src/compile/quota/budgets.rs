@@ -1,4 +1,4 @@
-//! Budgets as written to budgets of the core.
+//! Compiles Budget resources into budgets for `tollgate_ratelimit`.
 
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -27,7 +27,7 @@ use crate::snapshot::{
     BudgetBuilder, ConsumerTable, Cost, Expression, Holding, KeptBudget, Lacking, Measure, PriceTable,
 };
 
-/// What budgets are compiled against.
+/// The inputs for compiling budgets.
 pub(super) struct Context<'a, 'i> {
     pub(super) index: &'i Index<'a>,
     pub(super) routed: Routed<'i>,
@@ -35,7 +35,7 @@ pub(super) struct Context<'a, 'i> {
     pub(super) prices: &'i PriceTable,
 }
 
-/// Where in a Budget something is wrong: the field below `spec`, what came, and what was expected.
+/// An invalid Budget field: its path below `spec`, its value, and what was expected.
 struct Wrong {
     field: &'static str,
     value: String,
@@ -61,7 +61,8 @@ pub(super) fn compile(context: &Context<'_, '_>, budgets: &mut BudgetBuilder, pr
     }
 }
 
-/// Of a Budget that can't be kept, whom it covers; everybody where that can't be read either. None: it refuses nobody.
+/// Builds a placeholder that refuses the requests an invalid Budget matches, or all requests if `match` is invalid too.
+/// Returns `None` for a shadow budget, which never refuses.
 fn unread(context: &Context<'_, '_>, loaded: &Loaded) -> Option<KeptBudget> {
     let spec = &loaded.json["spec"];
     let covers = spec.get("match").cloned().map(serde_json::from_value::<BudgetMatch>);
@@ -96,14 +97,14 @@ pub(super) fn kept(loaded: &Loaded, budget: Budget, expression: Option<Cost>) ->
     }
 }
 
-/// Checks a budget as the core does, and as prices and priorities need it, and takes it. `path`: where it is written.
+/// Validates a budget, checks that its models have prices, and adds it. `path` is its field in the resource.
 pub(super) fn add(
     context: &Context<'_, '_>,
     (loaded, path): (&Loaded, &str),
     kept: KeptBudget,
     (budgets, problems): (&mut BudgetBuilder, &mut Vec<Problem>),
 ) {
-    // Any boundaries do: the core's rules for them do not depend on which they are.
+    // Validation does not depend on the window boundaries, so any time will do.
     let checked = kept.definition(Timestamp(0), 2).map(|budget| budget.check());
     let fault = match checked {
         Ok(Ok(())) => None,
@@ -156,15 +157,15 @@ fn read_reserved(written: &BTreeMap<String, AmountText>, budget: &Budget) -> Res
             expected: expected.to_owned(),
         };
         if matches!(budget.window, Window::Rolling(_)) {
-            return Err(wrong("no reserves of a rolling window: use every: second or minute"));
+            return Err(wrong("no reserves with a rolling window (use every: second or every: minute)"));
         }
         if !(1..=MOST_NAME_BYTES).contains(&region.len()) {
-            return Err(wrong("a region's name, as its nodes have it in --region"));
+            return Err(wrong("a region name, as set with --region on its nodes"));
         }
         let amount = read_amount("reserved", text, &budget.unit)?;
         left = left
             .checked_sub(amount)
-            .ok_or_else(|| wrong("reserves that together are no more than the limit"))?;
+            .ok_or_else(|| wrong("reserves whose total does not exceed the limit"))?;
         reserved.insert(region.clone(), amount);
     }
     Ok(reserved)
@@ -196,10 +197,10 @@ fn read_unit(Untyped(unit): &Untyped) -> Result<(Unit, Option<Cost>), Wrong> {
     }
 }
 
-/// A unit that is an expression over usage.
+/// Compiles a CEL expression over usage into a unit.
 pub(super) fn expression(source: &str) -> Result<(Unit, Cost), String> {
     let compiled = Expression::compile(source)
-        .map_err(|error| format!("an expression that gives a whole number: {error}"))?;
+        .map_err(|error| format!("a CEL expression that returns an integer ({error})"))?;
     let cost = Cost { metadata_key: source.to_owned(), measure: Measure::Cel(Arc::new(compiled)) };
     Ok((Unit::Expression(source.to_owned()), cost))
 }
@@ -209,7 +210,7 @@ fn read_amount(field: &'static str, text: &str, unit: &Unit) -> Result<Amount, W
 }
 
 fn read_window(window: &BudgetWindow, limit: Amount, unit: &Unit) -> Result<Window, Wrong> {
-    // One of three is there: without the other two it is for ever.
+    // Exactly one of `every`, `rolling` and `lifetime` is set, so `lifetime` need not be read.
     let BudgetWindow { every, time_zone, hour, day, month, rolling, burst, lifetime: _ } = window;
     if let Some(every) = every {
         let start = Start {
@@ -249,7 +250,7 @@ fn calendar(every: PeriodText, zone: &str, start: Start) -> Result<Window, Wrong
         return Err(Wrong {
             field: "window.timeZone",
             value: shown(zone),
-            expected: "a time zone as IANA names it, such as Europe/Berlin".to_owned(),
+            expected: "an IANA time zone, such as Europe/Berlin".to_owned(),
         });
     }
     Ok(Window::Fixed(Fixed { every, zone: start.behind(zone), boundaries: Vec::new() }))
@@ -277,12 +278,12 @@ fn read_enforcement(written: Option<&Untyped>, unit: &Unit) -> Result<Enforcemen
     Ok(Enforcement::Bounded { per_node: read_amount("enforcement.bounded.perNode", &text, unit)? })
 }
 
-/// The field of a mapping that has no other.
+/// Returns the field `name` if it is the only field of the mapping.
 fn only_field<'v>(value: &'v Value, name: &str) -> Option<&'v Value> {
     value.as_object().filter(|fields| fields.len() == 1)?.get(name)
 }
 
-/// A budget of cost over a model without a price would refuse it at every request.
+/// Reports matched models that have no price. A cost budget refuses every request for them.
 fn unpriced(context: &Context<'_, '_>, loaded: &Loaded, kept: &KeptBudget, problems: &mut Vec<Problem>) {
     if kept.budget.unit != Unit::Cost {
         return;
@@ -292,7 +293,7 @@ fn unpriced(context: &Context<'_, '_>, loaded: &Loaded, kept: &KeptBudget, probl
         for model in reach::models(reached, kept) {
             if !context.prices.knows(backend, &model) {
                 let what = format!(
-                    "a price for every model that it covers: {model} at {} has none, and is refused",
+                    "a price for every matched model ({model} at {} has none, so its requests are refused)",
                     backend.name
                 );
                 let problem = loaded.problem("spec.unit", "cost", what);
@@ -304,7 +305,7 @@ fn unpriced(context: &Context<'_, '_>, loaded: &Loaded, kept: &KeptBudget, probl
     }
 }
 
-/// There is no next priority where all backends have the same.
+/// Reports `NextPriority` on rules whose backends all have the same priority.
 fn without_next(context: &Context<'_, '_>, loaded: &Loaded, kept: &KeptBudget, problems: &mut Vec<Problem>) {
     if kept.budget.on_exhausted != OnExhausted::NextPriority {
         return;
@@ -316,7 +317,7 @@ fn without_next(context: &Context<'_, '_>, loaded: &Loaded, kept: &KeptBudget, p
         if priorities.all(|priority| Some(priority) == first) {
             let name = rule.name.as_ref().map(|name| format!(" {name}")).unwrap_or_default();
             let what = format!(
-                "rules with backends of several priorities: {}{name} has one, and refuses",
+                "rules with more than one backend priority ({}{name} has only one, so it refuses instead)",
                 rule.route
             );
             let problem = loaded.problem("spec.onExhausted", "NextPriority", what);

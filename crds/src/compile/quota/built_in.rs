@@ -1,8 +1,7 @@
-//! Prices of well-known models that come with the gateway: text, by tier of service. Whoever bills by other ones sets a PriceList,
-//! which always goes first. A model that is not in the table has no price: a refusal under a budget of cost, where a wrong
-//! price would be a wrong bill.
+//! Built-in prices of well-known models, by service tier. A PriceList always takes precedence. A model that is not
+//! listed has no price, so a cost budget refuses it instead of billing a wrong amount.
 //!
-//! The table is `built_in.txt`, which says what it was made from, when, and how it reads. It is the same for every snapshot.
+//! The data is in `built_in.txt`, whose header gives its source, date and format. All snapshots share one table.
 
 use std::sync::{Arc, LazyLock};
 
@@ -16,19 +15,19 @@ use crate::snapshot::{OtherPrice, Price, PriceFor, PriceRow, PriceTable};
 
 const TEXT: &str = include_str!("built_in.txt");
 
-/// What the demo and the provider simulator answer with: free, so that a budget of cost can be tried with them.
+/// The model of the demo and the provider simulator. Its price is zero, so that cost budgets can be tried with it.
 const FREE: &str = "tollgate-demo";
 
-/// Every built-in price.
+/// Returns the table of built-in prices.
 pub(super) fn table() -> Arc<PriceTable> {
     static TABLE: LazyLock<Arc<PriceTable>> = LazyLock::new(|| {
-        let rows = read(TEXT).expect("a test reads the same text");
+        let rows = read(TEXT).expect("a test checks that built_in.txt parses");
         Arc::new(PriceTable::new(rows, None))
     });
     Arc::clone(&TABLE)
 }
 
-/// Reads a table. An error is what is wrong with which line.
+/// Parses a price table. An error is the invalid line.
 fn read(text: &str) -> Result<Vec<PriceRow>, String> {
     let mut version = String::new();
     let (mut of, mut by_tokens) = (PriceFor::Any, None);
@@ -72,16 +71,16 @@ fn is_of_searches(word: &str) -> bool {
     word.starts_with("web=") || word.starts_with("files=")
 }
 
-/// A term that is the same for all models of a provider: `us times=1.1`.
+/// Parses a price multiplier that applies to all models of a provider, such as `us times=1.1`.
 fn term(text: &str) -> Option<(Word, OtherPrice)> {
     let (name, factor) = text.split_once(" times=")?;
     Some((Word::new(name), OtherPrice::Times(dollars(factor)?)))
 }
 
-/// The first day, the usual prices, and those under other terms.
+/// The first valid day, the standard prices, and the prices of other service tiers.
 type Read = (Option<u32>, Prices, Vec<(Word, OtherPrice)>);
 
-/// Reads the words after the models' names.
+/// Parses the part of a line after the model names.
 fn prices(words: &str) -> Option<Read> {
     let mut terms = words.split(" at=");
     let (from_day, usual) = plain(terms.next()?)?;
@@ -96,7 +95,7 @@ fn prices(words: &str) -> Option<Read> {
     Some((from_day, usual, others))
 }
 
-/// Reads the words for prices under one term.
+/// Parses the prices of one service tier.
 fn plain(words: &str) -> Option<(Option<u32>, Prices)> {
     let mut from_day = None;
     let mut prices = Prices::default();

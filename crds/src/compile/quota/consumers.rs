@@ -1,4 +1,4 @@
-//! Consumers to the table by which callers are recognised.
+//! Compiles Consumers into the table that authenticates clients.
 
 use std::sync::Arc;
 
@@ -20,11 +20,11 @@ use crate::snapshot::{
     KeptBudget, ResourceName, Taken,
 };
 
-/// What a node held that crashed is given back over this time.
+/// The time over which the concurrency slots of a crashed node become available again.
 const LOST_FOR_MS: u64 = 10 * 60 * 1_000;
 
-/// Compiles every Consumer. One without a usable key is still known: its tokens may be. One that was rejected has no key,
-/// and callers need one all the same.
+/// Compiles every Consumer. A Consumer without a valid API key is kept, because it may still use a JWT. A rejected
+/// Consumer has no keys, but still makes authentication mandatory.
 pub(super) fn compile(
     index: &Index<'_>,
     issuers: &IssuerTable,
@@ -70,18 +70,18 @@ pub(super) fn compile(
                     .map(Arc::new),
             };
             if let Err(Taken { by }) = table.add_key(digest, holder) {
-                let what = format!("a key that nobody else has: {by} has it, and keeps it");
+                let what = format!("a unique key ({by} already uses this key and keeps it)");
                 problems.push(loaded.problem(&field, shown(&key.name), what));
             }
         }
         let Some(JwtSubject { issuer, subject }) = jwt else { continue };
         if issuers.of(issuer).is_empty() {
             let what =
-                "the issuer of a provider of a SecurityPolicy: none is, and its tokens are taken nowhere";
+                "the issuer of a JWT provider in a SecurityPolicy (no route accepts tokens from this issuer)";
             problems.push(loaded.problem("spec.jwt.issuer", shown(issuer), what));
         }
         if let Err(Taken { by }) = table.add_subject((issuer, subject), &consumer) {
-            let what = format!("a subject that nobody else has: {by} has it, and keeps it");
+            let what = format!("a unique subject ({by} already uses this subject and keeps it)");
             problems.push(loaded.problem("spec.jwt.subject", shown(subject), what));
         }
     }
@@ -102,8 +102,7 @@ fn allowed(
     }
 }
 
-/// How many requests of a caller run at once, over all nodes: each holds one, and gives it back. What a node that crashed held comes
-/// back by itself.
+/// Compiles `requestsAtOnce` into cluster-wide budgets. Each request reserves one slot and releases it when it ends.
 pub(super) fn at_once(context: &Context<'_, '_>, budgets: &mut BudgetBuilder, problems: &mut Vec<Problem>) {
     for Entry { loaded, spec } in context.index.consumers.iter() {
         let consumer = (Dimension::Consumer, loaded.name.to_string(), &spec.limited_to);
@@ -128,7 +127,7 @@ pub(super) fn at_once(context: &Context<'_, '_>, budgets: &mut BudgetBuilder, pr
     }
 }
 
-/// What is held comes back by itself; what a crashed node held, over this window.
+/// The window of a concurrency budget. It only serves to recover the slots of a crashed node.
 pub(super) fn at_once_window(most: Amount) -> Window {
     Window::Rolling(Rolling { period_ms: LOST_FOR_MS, burst: most })
 }
@@ -141,7 +140,7 @@ fn digest(
 ) -> Option<Digest> {
     let ApiKey { name: _, secret_ref, hash, not_after: _, limited_to: _ } = key;
     if let Some(hash) = hash {
-        return Digest::parse(hash); // The schema has checked its form.
+        return Digest::parse(hash); // Schema validation has checked the format.
     }
     let KeyReference { name, key } = secret_ref.as_ref()?;
     let target = ResourceName::new(&*loaded.name.namespace, &**name);

@@ -1,4 +1,4 @@
-//! Whom a Budget covers and what it is divided by, in the core's terms; and whether what it names is there.
+//! Compiles a Budget's `match` and `per` fields, and checks that the resources they name exist.
 
 use tollgate_ratelimit::cover::{self, Cover, Dimension, Matcher};
 
@@ -8,7 +8,7 @@ use crate::problem::{Problem, shown};
 use crate::resources::{BudgetMatch, DivisionText, HeaderPattern, Pattern};
 use crate::snapshot::{Consumer, MODEL_HEADER, ResourceName};
 
-/// The cover of a match.
+/// Compiles `match` into the set of requests that a budget covers.
 pub(super) fn cover(
     context: &Context<'_, '_>,
     loaded: &Loaded,
@@ -57,12 +57,12 @@ pub(super) fn cover(
     Cover { matchers }
 }
 
-/// What a budget is divided by. The schema has checked the form.
+/// Compiles `per` into dimensions. Schema validation has checked the format.
 pub(super) fn divisions(per: &[DivisionText]) -> Vec<Dimension> {
     per.iter().filter_map(|DivisionText(text)| division(text)).collect()
 }
 
-/// A name or pattern, in the namespace where it stands unless it says another.
+/// Prefixes a name or pattern with `namespace`, unless it already has one.
 pub(super) fn qualified(namespace: &str, name: &str) -> String {
     if name.contains('/') { name.to_owned() } else { format!("{namespace}/{name}") }
 }
@@ -95,34 +95,34 @@ fn division(text: &str) -> Option<Dimension> {
     })
 }
 
-/// A budget that covers nobody because of a slip of the pen limits nothing: that is told.
+/// Reports patterns that match no resource, because a typo would make the budget limit nothing.
 fn refer(context: &Context<'_, '_>, loaded: &Loaded, matchers: &[Matcher], problems: &mut Vec<Problem>) {
     for Matcher { dimension, patterns } in matchers {
         let (field, what, known): (_, _, Vec<String>) = match dimension {
             Dimension::Organization => {
-                ("organization", "the organization of a Consumer", of(context, |c| c.organization.clone()))
+                ("organization", "Consumer's organization", of(context, |c| c.organization.clone()))
             }
-            Dimension::Team => ("team", "the team of a Consumer", of(context, |c| c.team.clone())),
-            Dimension::User => ("user", "the user of a Consumer", of(context, |c| c.user.clone())),
-            Dimension::Consumer => ("consumer", "a Consumer", of(context, |c| Some(c.full_name.clone()))),
+            Dimension::Team => ("team", "Consumer's team", of(context, |c| c.team.clone())),
+            Dimension::User => ("user", "Consumer's user", of(context, |c| c.user.clone())),
+            Dimension::Consumer => ("consumer", "Consumer", of(context, |c| Some(c.full_name.clone()))),
             Dimension::Label(name) => {
                 let field = format!("spec.match.labels.{name}");
                 let known = of(context, |consumer| consumer.labels.get(name).cloned());
                 unmatched(&known, patterns, &mut |_, pattern| {
-                    problems.push(nothing(loaded, &field, pattern, "the label of a Consumer"));
+                    problems.push(nothing(loaded, &field, pattern, "Consumer's label value"));
                 });
                 continue;
             }
             Dimension::Route => (
                 "routes",
-                "an AIGatewayRoute",
+                "AIGatewayRoute",
                 names(context.index.routes.iter().map(|route| &route.loaded.name)),
             ),
             Dimension::Backend => {
                 let all = context.index.service_backends.iter().map(|backend| &backend.loaded.name);
-                ("backends", "an AIServiceBackend", names(all))
+                ("backends", "AIServiceBackend", names(all))
             }
-            // Clients may ask for any model, send any header and serve any user.
+            // These values come from requests, so the configuration cannot confirm them.
             Dimension::ApiKey
             | Dimension::Model
             | Dimension::Header(_)
@@ -138,7 +138,7 @@ fn refer(context: &Context<'_, '_>, loaded: &Loaded, matchers: &[Matcher], probl
 }
 
 fn nothing(loaded: &Loaded, field: &str, pattern: &str, what: &str) -> Problem {
-    let expected = format!("{what} that exists: none does, and nothing is covered by it");
+    let expected = format!("an existing {what} (this pattern matches nothing)");
     loaded.problem(field, shown(pattern), expected)
 }
 

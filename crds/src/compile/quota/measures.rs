@@ -1,14 +1,14 @@
-//! What a limit counts: a unit of the core, and the expression to evaluate where it is one.
+//! Maps cost expressions to budget units.
 
 use tollgate_ratelimit::unit::Unit;
 
 use super::budgets::expression;
 use crate::snapshot::{Cost, Measure};
 
-/// A unit, and how it is counted where it is an expression.
+/// A unit, and its cost expression if it is not a built-in unit.
 pub(super) type Counted = (Unit, Option<Cost>);
 
-/// What an expression counts; the unit itself where the expression is no more than its name.
+/// Returns the built-in unit that the expression names, or else compiles the expression.
 pub(super) fn of_source(source: &str) -> Result<Counted, String> {
     let known = [
         ("input_tokens", Unit::InputTokens),
@@ -24,7 +24,7 @@ pub(super) fn of_source(source: &str) -> Result<Counted, String> {
     }
 }
 
-/// The expression of a cost of a route.
+/// The CEL source that is equivalent to a route's cost.
 pub(super) fn source(cost: &Cost) -> &str {
     match &cost.measure {
         Measure::Input => "input_tokens",

@@ -1,4 +1,4 @@
-//! Consumers, budgets and prices. Everything that limits becomes a budget of the core, whatever kind it was written as.
+//! Compiles consumers, budgets and prices. Every kind of limit becomes a `tollgate_ratelimit` budget.
 //!
 //! ```text
 //! Consumer ─────────────▶ consumers ──▶ ConsumerTable
@@ -32,14 +32,14 @@ pub use amount::read as read_amount;
 pub(super) use reach::{exact_models, matches_any_model};
 pub(super) use traffic::written;
 
-/// What budgets are compiled against: all rules and the backends that they call.
+/// All compiled rules and their backends.
 #[derive(Clone, Copy)]
 pub(super) struct Routed<'r> {
     pub(super) rules: &'r [Arc<Rule>],
     pub(super) backends: &'r [Arc<Backend>],
 }
 
-/// Compiles everything about who may spend what.
+/// Compiles the consumer, issuer, price and budget tables.
 pub(super) fn compile(
     index: &Index<'_>,
     routed: Routed<'_>,

@@ -1,4 +1,4 @@
-//! Price lists to the table of prices. What is built in stays behind them, unless one says that it goes.
+//! Compiles PriceLists into the price table. Built-in prices are the fallback, unless a PriceList disables them.
 
 use std::sync::Arc;
 
@@ -13,16 +13,13 @@ use super::{built_in, covers};
 use crate::compile::backends::spoken;
 use crate::compile::index::{Entry, Index};
 use crate::load::Loaded;
-use crate::problem::{Problem, shown};
+use crate::problem::{FieldError, Problem, shown};
 use crate::resources::{
     BuiltIn, CallPrices, Currency, DateText, Pattern, PriceEntry, PriceListSpec, PriceText, PriceTier,
     ServiceTier, TokenPrices,
 };
 use crate::schema::day;
 use crate::snapshot::{OtherPrice, Price, PriceFor, PriceRow, PriceTable};
-
-/// Where in an entry something is wrong: the field, what came, and what was expected.
-type Wrong = (String, String, String);
 
 /// Compiles every PriceList.
 pub(super) fn compile(index: &Index<'_>, problems: &mut Vec<Problem>) -> PriceTable {
@@ -48,7 +45,7 @@ fn read(
     loaded: &Loaded,
     (at, entry): (usize, &PriceEntry),
     problems: &mut Vec<Problem>,
-) -> Result<Vec<PriceRow>, Wrong> {
+) -> Result<Vec<PriceRow>, FieldError> {
     let PriceEntry {
         models,
         backends,
@@ -66,7 +63,7 @@ fn read(
     if let (Some(from), Some(until), Some(text)) = (from_day, until_day, not_after)
         && until < from
     {
-        return Err((".notAfter".to_owned(), shown(text), "a day that is not before notBefore".to_owned()));
+        return Err((".notAfter".to_owned(), shown(text), "a date on or after notBefore".to_owned()));
     }
     let of = match (backends, provider) {
         (Some(backends), _) => PriceFor::Backends(named(index, loaded, (at, backends), problems)),
@@ -84,10 +81,11 @@ fn read(
     prices.check().map_err(|invalid| (String::new(), String::new(), invalid.to_string()))?;
     let others = service_tiers.iter().enumerate().map(|tier| other(&prices, tier));
     let others = others.collect::<Result<Vec<_>, _>>()?;
-    // Lists without such tiers keep the versions that they had before there were any.
+    // The version hashes `Debug` output, so renaming a type, field or variant in it changes recorded price versions.
+    // Omit unused service tiers from the hash, so that the versions of existing price lists do not change.
     let terms = if others.is_empty() { String::new() } else { format!("{others:?}") };
     let content = format!("{prices:?}{of:?}{models:?}{from_day:?}{until_day:?}{terms}");
-    // And so do lists without prices for searches, or for sound and images.
+    // Likewise omit unused search, audio and image prices.
     let content = content
         .replace(&format!("searches: {:?}, ", SearchPrices::default()), "")
         .replace(&format!(", modalities: {:?}", ModalityRates::default()), "");
@@ -102,7 +100,7 @@ fn read(
     Ok(models.iter().map(row).collect())
 }
 
-/// The first eight hexadecimal digits of a content's SHA-256.
+/// The first eight hex digits of the SHA-256 of `content`.
 pub(super) fn fingerprint(content: &str) -> String {
     let digest = digest(&SHA256, content.as_bytes());
     let first = digest.as_ref().first_chunk().map_or(0, |bytes| u32::from_be_bytes(*bytes));
@@ -121,7 +119,7 @@ fn named(
         let mut all = index.service_backends.iter().map(|backend| backend.loaded.name.to_string());
         if !all.any(|name| tollgate_ratelimit::cover::matches(&full, &name)) {
             let field = format!("spec.prices[{at}].backends[{number}]");
-            let what = "an AIServiceBackend that exists: none does, and the price is nobody's";
+            let what = "an existing AIServiceBackend (this pattern matches nothing)";
             problems.push(loaded.problem(&field, shown(backend), what));
         }
         let (namespace, name) = full.split_once('/').unwrap_or(("*", &full));
@@ -130,8 +128,8 @@ fn named(
     patterns
 }
 
-/// What searches cost.
-fn searches(prices: Option<&CallPrices>) -> Result<SearchPrices, Wrong> {
+/// Compiles the prices of web and file searches.
+fn searches(prices: Option<&CallPrices>) -> Result<SearchPrices, FieldError> {
     let Some(CallPrices { web_search, file_search }) = prices else { return Ok(SearchPrices::default()) };
     let read = |name: &str, price: &Option<PriceText>| {
         let read = |price| nano_usd(&format!(".perThousandCalls.{name}"), price);
@@ -140,13 +138,13 @@ fn searches(prices: Option<&CallPrices>) -> Result<SearchPrices, Wrong> {
     Ok(SearchPrices { web: read("webSearch", web_search)?, files: read("fileSearch", file_search)? })
 }
 
-/// What a provider's terms do to the price.
-fn other(usual: &Prices, (at, tier): (usize, &ServiceTier)) -> Result<(Word, OtherPrice), Wrong> {
+/// Compiles the price of a non-default service tier.
+fn other(usual: &Prices, (at, tier): (usize, &ServiceTier)) -> Result<(Word, OtherPrice), FieldError> {
     let ServiceTier { name, factor, per_million_tokens, tiers } = tier;
     let path = format!(".serviceTiers[{at}]");
     let word = Word::new(name);
     if word.is_empty() {
-        let what = "a tier that is not the usual one: that one has the prices above".to_owned();
+        let what = "a non-default service tier (the entry's own prices apply to the default tier)".to_owned();
         return Err((format!("{path}.name"), shown(name), what));
     }
     let other = match (factor, per_million_tokens) {
@@ -161,8 +159,8 @@ fn other(usual: &Prices, (at, tier): (usize, &ServiceTier)) -> Result<(Word, Oth
     Ok((word, other))
 }
 
-/// Rates for long inputs.
-fn long(path: &str, tiers: &[PriceTier]) -> Result<Vec<Tier>, Wrong> {
+/// Compiles the rates for long inputs.
+fn long(path: &str, tiers: &[PriceTier]) -> Result<Vec<Tier>, FieldError> {
     let tier = |(at, tier): (usize, &PriceTier)| {
         let PriceTier { over_input_tokens, per_million_tokens } = tier;
         let rates = rates(&format!("{path}.tiers[{at}]"), per_million_tokens)?;
@@ -171,7 +169,7 @@ fn long(path: &str, tiers: &[PriceTier]) -> Result<Vec<Tier>, Wrong> {
     tiers.iter().enumerate().map(tier).collect()
 }
 
-fn rates(path: &str, prices: &TokenPrices) -> Result<Rates, Wrong> {
+fn rates(path: &str, prices: &TokenPrices) -> Result<Rates, FieldError> {
     let TokenPrices {
         input,
         output,
@@ -211,17 +209,17 @@ fn rates(path: &str, prices: &TokenPrices) -> Result<Rates, Wrong> {
     })
 }
 
-fn nano_usd(field: &str, price: &PriceText) -> Result<PerMillion, Wrong> {
+fn nano_usd(field: &str, price: &PriceText) -> Result<PerMillion, FieldError> {
     parse_usd(&format!("{} USD", &**price)).map_err(|_| {
-        let what = "dollars with at most nine digits after the point, at most 2,300,000,000".to_owned();
+        let what = "a USD amount of at most 2,300,000,000 with at most 9 decimal places".to_owned();
         (field.to_owned(), shown(price), what)
     })
 }
 
-fn date(field: &str, date: Option<&DateText>) -> Result<Option<u32>, Wrong> {
+fn date(field: &str, date: Option<&DateText>) -> Result<Option<u32>, FieldError> {
     let Some(text) = date else { return Ok(None) };
     let found = day(text);
     found.map(Some).ok_or_else(|| {
-        (field.to_owned(), shown(text), "a day of the calendar, such as 2026-01-31, since 1970".to_owned())
+        (field.to_owned(), shown(text), "a valid date in 1970 or later, such as 2026-01-31".to_owned())
     })
 }

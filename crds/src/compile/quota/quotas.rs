@@ -1,7 +1,7 @@
-//! QuotaPolicies to budgets, by what their documentation promises: every bucket that matches is charged, and a request
-//! passes while one of them has room. Each bucket is strict; those of one model are alternatives.
+//! Compiles QuotaPolicies into strict budgets, with the semantics that Envoy AI Gateway documents: every matching
+//! bucket is charged, and a request is admitted while at least one bucket of its model has quota left.
 //!
-//! Windows are aligned to their unit in UTC: in none of them is more than the quota spent.
+//! Windows are aligned to their unit in UTC, and usage never exceeds the quota within a window.
 
 use std::collections::BTreeMap;
 
@@ -22,20 +22,20 @@ use crate::resources::{
 };
 use crate::snapshot::{BudgetBuilder, Condition, Holding, KeptBudget, Lacking, ResourceName};
 
-/// What a policy counts when it does not say.
+/// The cost expression of a policy that sets none.
 const DEFAULT_EXPRESSION: &str = "total_tokens";
-/// Stands for all models of a backend.
+/// The model name that stands for the `serviceQuota`, which covers all models of a backend.
 const SERVICE: &str = "";
 
-/// A policy and one of the backends that it is for.
+/// A policy and one of its target backends.
 struct Site<'s> {
     loaded: &'s Loaded,
     backend: ResourceName,
 }
 
-/// One bucket on its way to a budget.
+/// A QuotaPolicy bucket, from which one budget is built.
 struct Bucket<'b> {
-    /// Where it is written, and its part of the budget's name.
+    /// The bucket's field in the policy. `name` is the last part of the budget's name.
     path: &'b str,
     name: String,
     value: &'b QuotaValue,
@@ -46,7 +46,7 @@ struct Bucket<'b> {
     alternatives: Option<u32>,
 }
 
-/// Compiles every QuotaPolicy. Of two for one model of one backend the first by name counts.
+/// Compiles every QuotaPolicy. If two policies cover the same model and backend, the first by name applies.
 pub(super) fn compile(context: &Context<'_, '_>, budgets: &mut BudgetBuilder, problems: &mut Vec<Problem>) {
     let mut policies: Vec<Entry<'_, QuotaPolicySpec>> = context.index.quota_policies.iter().collect();
     policies.sort_by_key(|policy| &policy.loaded.name);
@@ -91,7 +91,7 @@ fn claim(
 ) -> bool {
     let key = (site.backend.clone(), model.to_owned());
     if let Some(first) = taken.get(&key) {
-        let what = format!("one quota a model and backend: {first} has that of {}, and counts", site.backend);
+        let what = format!("one quota per model and backend ({first} already sets this quota for {} and applies)", site.backend);
         problems.push(site.loaded.problem(path, shown(model), what));
         return false;
     }
@@ -99,7 +99,7 @@ fn claim(
     true
 }
 
-/// A quota of a model that the backend is never asked for limits nothing: that is told.
+/// Reports a quota for a model that is never sent to the backend, because the quota would limit nothing.
 fn asked_for(
     context: &Context<'_, '_>,
     site: &Site<'_>,
@@ -111,7 +111,7 @@ fn asked_for(
             rule.candidates.iter().filter(|candidate| candidate.backend.name == site.backend);
         candidates.any(|candidate| match candidate.fixed_model() {
             Some(asked) => asked == model,
-            // Matches that name no model may bring any.
+            // A rule that names no model can send any model.
             None => {
                 rule.models.is_empty()
                     || rule.any_model
@@ -121,7 +121,7 @@ fn asked_for(
     });
     if !asked {
         let what = format!(
-            "a model that some rule asks {} for: a modelNameOverride, or a model that it matches; none is this",
+            "a model that a route rule sends to {} (a matched model or a modelNameOverride)",
             site.backend
         );
         problems.push(site.loaded.problem(&format!("{path}.modelName"), shown(model), what));
@@ -159,7 +159,7 @@ fn model(
     let path = format!("{path}.quota");
     let Some(counted) = counted(site, (&path, cost_expression.as_deref()), problems) else { return };
     if default_bucket.is_none() && bucket_rules.is_empty() {
-        problems.push(site.loaded.problem(&path, "", "a defaultBucket or bucketRules: it limits nothing"));
+        problems.push(site.loaded.problem(&path, "", "defaultBucket or bucketRules"));
     }
     let enforced = bucket_rules.iter().filter(|rule| !rule.shadow_mode).count();
     let several = enforced + usize::from(default_bucket.is_some()) > 1;

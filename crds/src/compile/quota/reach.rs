@@ -1,4 +1,4 @@
-//! What a budget may come to cover, as far as manifests tell: for problems that would otherwise show at the first request.
+//! Finds the rules and models that a budget can cover, to report problems at load time instead of at the first request.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -9,14 +9,14 @@ use tollgate_ratelimit::cover::{self, Cover, Dimension};
 use super::Routed;
 use crate::snapshot::{Candidate, KeptBudget, MODEL_HEADER, Rule};
 
-/// A rule and one of its candidates that a budget may cover.
+/// A rule and one of its candidate backends that a budget can cover.
 #[derive(Clone, Copy)]
 pub(super) struct Reached<'r> {
     pub(super) rule: &'r Arc<Rule>,
     pub(super) candidate: &'r Candidate,
 }
 
-/// Every rule and candidate whose requests the budget may cover.
+/// Every rule and candidate whose requests the budget can cover.
 pub(super) fn reached<'r>(routed: Routed<'r>, budget: &KeptBudget) -> Vec<Reached<'r>> {
     let covers = &budget.budget.covers;
     let mut all = Vec::new();
@@ -34,8 +34,8 @@ pub(super) fn reached<'r>(routed: Routed<'r>, budget: &KeptBudget) -> Vec<Reache
     all
 }
 
-/// The models that an upstream may be asked for, as far as they are known by name: the override, or else the models
-/// that the rule matches and the budget covers.
+/// The known model names that can be sent upstream: the override, or else the models that the rule matches and the
+/// budget covers.
 pub(super) fn models<'r>(reached: Reached<'r>, budget: &KeptBudget) -> BTreeSet<Cow<'r, str>> {
     let covered = |model: &&str| may_be(&budget.budget.covers, &Dimension::Model, model);
     let asked = reached.rule.models.iter().map(String::as_str).filter(covered);
@@ -52,14 +52,14 @@ fn may_be(covers: &Cover, dimension: &Dimension, value: &str) -> bool {
         .all(|matcher| matcher.patterns.iter().any(|pattern| cover::matches(pattern, value)))
 }
 
-/// The exact models that a rule's matches ask for.
+/// The model names that a rule matches exactly.
 pub(in crate::compile) fn exact_models(conditions: &[Vec<crate::snapshot::HeaderMatch>]) -> Vec<String> {
     let exact = conditions.iter().flatten().filter(|header| header.name == MODEL_HEADER);
     let names: BTreeSet<&str> = exact.filter_map(|header| header.value.exact()).collect();
     names.into_iter().map(str::to_owned).collect()
 }
 
-/// Whether some match takes models that it does not name.
+/// Whether any match accepts models other than an exact name.
 pub(in crate::compile) fn matches_any_model(conditions: &[Vec<crate::snapshot::HeaderMatch>]) -> bool {
     let names_one =
         |header: &crate::snapshot::HeaderMatch| header.name == MODEL_HEADER && header.value.exact().is_some();

@@ -1,4 +1,4 @@
-//! Client selectors to what the core's covers can say, and conditions for the rest.
+//! Compiles client selectors into budget matchers, and into conditions for what matchers cannot express.
 
 use http::{HeaderName, Method};
 use tollgate_ratelimit::cover::{Dimension, Matcher};
@@ -11,10 +11,10 @@ use crate::resources::{
 };
 use crate::snapshot::{Condition, HeaderMatch, MODEL_HEADER, Network, PathMatch, ValueMatch};
 
-/// The longest value that a cover can match.
+/// The longest value that a matcher supports.
 const MOST_MATCHED_BYTES: usize = 256;
 
-/// Which requests a limit is for, and what it is divided by.
+/// The requests that a limit applies to, and the dimensions that divide it into buckets.
 #[derive(Debug, Default)]
 pub(super) struct Selected {
     pub(super) matchers: Vec<Matcher>,
@@ -22,8 +22,8 @@ pub(super) struct Selected {
     pub(super) per: Vec<Dimension>,
 }
 
-/// Reads all selectors that stand at `path`. None: a condition could not be read, and without it the limit would be for
-/// others than those that are meant.
+/// Compiles the selectors at `path`. Returns `None` if one is invalid, because the limit would then apply to the wrong
+/// requests.
 pub(super) fn read(
     loaded: &Loaded,
     path: &str,
@@ -45,7 +45,7 @@ pub(super) fn read(
             }
         }
         if !methods.is_empty() && selected.methods(methods).is_none() {
-            wrong("methods", "", "HTTP methods".to_owned());
+            wrong("methods", "", "valid HTTP methods".to_owned());
         }
         if let Some(of_path) = of_path
             && let Err(what) = selected.path(of_path)
@@ -55,10 +55,10 @@ pub(super) fn read(
         if let Some(source) = source_cidr
             && selected.source(source).is_none()
         {
-            wrong("sourceCIDR.value", &source.value, "a network such as 192.168.0.0/24".to_owned());
+            wrong("sourceCIDR.value", &source.value, "a CIDR range such as 192.168.0.0/24".to_owned());
         }
         if !query_params.is_empty() {
-            wrong("queryParams", "", "no conditions on the query: they are not served".to_owned());
+            wrong("queryParams", "", "no queryParams (not supported)".to_owned());
         }
     }
     (problems.len() == before).then_some(selected)
@@ -68,24 +68,24 @@ impl Selected {
     fn header(&mut self, header: &HeaderSelector) -> Result<(), (&'static str, String)> {
         let HeaderSelector { selector_type, name, value, invert } = header;
         let name = HeaderName::from_bytes(name.as_bytes())
-            .map_err(|_| ("name", "the name of a header".to_owned()))?;
+            .map_err(|_| ("name", "a valid header name".to_owned()))?;
         let value = match (selector_type, value) {
             (HeaderSelectorType::Distinct, Some(_)) => {
-                return Err(("value", "no value: Distinct means each".to_owned()));
+                return Err(("value", "no value with type Distinct".to_owned()));
             }
             (HeaderSelectorType::Distinct, None) if *invert => {
-                return Err(("invert", "no inversion: Distinct means each value".to_owned()));
+                return Err(("invert", "no invert with type Distinct".to_owned()));
             }
             (HeaderSelectorType::Distinct, None) => {
                 self.divide(dimension(&name));
                 return Ok(());
             }
             (HeaderSelectorType::Exact | HeaderSelectorType::RegularExpression, None) => {
-                return Err(("value", "a value to compare with".to_owned()));
+                return Err(("value", "a value to match".to_owned()));
             }
             (HeaderSelectorType::Exact, Some(value)) => ValueMatch::Exact(value.clone()),
             (HeaderSelectorType::RegularExpression, Some(value)) => {
-                let what = |error| format!("a regular expression of moderate size ({error})");
+                let what = |error| format!("a valid regular expression ({error})");
                 ValueMatch::pattern(value).map_err(|error| ("value", what(error)))?
             }
         };
@@ -115,7 +115,7 @@ impl Selected {
             PathSelectorType::PathPrefix => PathMatch::Prefix(value.clone()),
             PathSelectorType::RegularExpression => PathMatch::Pattern(
                 ValueMatch::anchored(value)
-                    .map_err(|error| format!("a regular expression of moderate size ({error})"))?,
+                    .map_err(|error| format!("a valid regular expression ({error})"))?,
             ),
         };
         self.conditions.push(Condition::Path { matched, inverted: *invert });
@@ -142,7 +142,7 @@ fn dimension(name: &HeaderName) -> Dimension {
     if *name == MODEL_HEADER { Dimension::Model } else { Dimension::Header(name.as_str().to_owned()) }
 }
 
-/// In a cover a star is not itself, and nothing is no pattern.
+/// Whether a matcher can express the value. Matchers treat `*` as a wildcard and reject empty patterns.
 fn is_matchable(value: &str) -> bool {
     !value.contains('*') && (1..=MOST_MATCHED_BYTES).contains(&value.len())
 }

@@ -1,5 +1,5 @@
-//! Which rules a policy of Envoy Gateway is for. The most specific policy counts: that of a rule before that of a route
-//! before that of a Gateway; of two that are alike the older, then the first by name.
+//! Assigns route rules to Envoy Gateway policies. The most specific target wins: rule, then route, then Gateway. For
+//! the same target, the oldest policy wins, then the first by name.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use crate::snapshot::ResourceName;
 
 use super::Routed;
 
-/// What a target means.
+/// A resolved policy target.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Target {
     Gateway(ResourceName),
@@ -21,24 +21,24 @@ enum Target {
     Rule(ResourceName, String),
 }
 
-/// One target of one policy, and the rules where no other policy comes first.
+/// One target of one policy, and the rules for which that target wins.
 #[derive(Debug)]
 pub(super) struct Claimed {
-    /// The policy, by its place among those that were given.
+    /// The index of the policy in the input.
     pub(super) policy: usize,
-    /// The target, as a part of names: `route/chat`, `gateway/front`, `route/chat/rule`.
+    /// The target as it appears in budget names: `route/chat`, `gateway/front`, `route/chat/rule`.
     pub(super) label: String,
-    /// By index, in order.
+    /// Rule indexes in ascending order.
     pub(super) rules: Vec<usize>,
 }
 
-/// A policy and what it is for.
+/// A policy and its target references.
 pub(super) struct Policy<'p> {
     pub(super) loaded: &'p Loaded,
     pub(super) written: Written<'p>,
 }
 
-/// Gives each rule to one policy. Claims come in the order of the policies and their targets.
+/// Assigns each rule to at most one policy. Claims are ordered by policy, then by target.
 pub(super) fn claim(
     (index, routed): (&Index<'_>, Routed<'_>),
     policies: &[Policy<'_>],
@@ -53,7 +53,7 @@ pub(super) fn claim(
         for (field, target) in written.all(index, loaded) {
             match read(index, routed, loaded, &target) {
                 Ok(target) if owners.contains_key(&target) => {
-                    let what = "a target that no earlier policy of the kind is for; the earlier one counts";
+                    let what = "a target without another policy of this kind (the older policy applies)";
                     problems.push(loaded.problem(&field, shown(&targets_name(&target)), what));
                 }
                 Ok(target) => {
@@ -99,7 +99,7 @@ fn read(
         (GATEWAY_GROUP, "Gateway", None) if index.gateways.find(&name).is_some() => Ok(Target::Gateway(name)),
         (GATEWAY_GROUP, "Gateway", None) => Err((".name", index.missing("Gateway", &name))),
         (GATEWAY_GROUP, "Gateway", Some(_)) => {
-            Err((".sectionName", "a whole Gateway: policies of one listener are not served".to_owned()))
+            Err((".sectionName", "no sectionName (this policy cannot target a listener)".to_owned()))
         }
         (GATEWAY_GROUP, "HTTPRoute", section) | (AI_GROUP, "AIGatewayRoute", section) => {
             if index.rule_names(&name).is_none() {
@@ -110,11 +110,11 @@ fn read(
             if rules.any(|rule| rule.name.as_deref() == Some(&**section)) {
                 return Ok(Target::Rule(name, section.to_string()));
             }
-            Err((".sectionName", format!("the name of a rule of {name} that is served")))
+            Err((".sectionName", format!("the name of an active rule of {name}")))
         }
         (_, _, _) => Err((
             ".kind",
-            format!("a Gateway or HTTPRoute of {GATEWAY_GROUP}, or an AIGatewayRoute of {AI_GROUP}"),
+            format!("a Gateway or HTTPRoute of group {GATEWAY_GROUP}, or an AIGatewayRoute of group {AI_GROUP}"),
         )),
     }
 }

@@ -1,7 +1,8 @@
-//! BackendTrafficPolicies to budgets: each rule of a global rate limit is one, strict, in the unit that its cost names.
+//! Compiles BackendTrafficPolicies into budgets. Each global rate limit rule becomes a strict budget in the unit of its
+//! cost.
 //!
-//! What differs from Envoy's service, which charges after the answer: a request is held before it is sent, so that the
-//! limit is never passed. Windows are those of the calendar in UTC, a month has the days that it has.
+//! Envoy's rate limit service charges after the response. Tollgate reserves before it sends a request, so a cost that
+//! is known in advance never exceeds the limit. Windows follow the UTC calendar, including the length of months.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +13,7 @@ use tollgate_ratelimit::ledger::regions::Reserved;
 use tollgate_ratelimit::unit::{Amount, Unit};
 use tollgate_ratelimit::window::{Fixed, Period, Window};
 
-use super::budgets::{Context, add, kept as of_resource};
+use super::budgets::{Context, add};
 use super::consumers::at_once_window;
 use super::measures;
 use super::prices::fingerprint;
@@ -28,12 +29,12 @@ use crate::resources::{
 };
 use crate::snapshot::{BudgetBuilder, Holding, KeptBudget, Lacking};
 
-/// Where llmRequestCosts put their counts.
+/// The metadata namespace of `llmRequestCosts`.
 const COST_NAMESPACE: &str = "io.envoy.ai_gateway";
-/// What a request counts when it comes and nothing is said.
+/// The cost of a request if `cost.request` is not set.
 const DEFAULT_COUNT: u64 = 1;
 
-/// Rules of one target, and what they count.
+/// The rules of one target that have the same cost expression.
 struct Share {
     label: String,
     rules: Vec<usize>,
@@ -51,7 +52,7 @@ pub(super) fn compile(context: &Context<'_, '_>, budgets: &mut BudgetBuilder, pr
         let claims: Vec<&Claimed> = claims.iter().filter(|claimed| claimed.policy == number).collect();
         for Claimed { label, .. } in claims.iter().filter(|claimed| claimed.rules.is_empty()) {
             let what = format!(
-                "rules of {label} that no more specific policy is for: there are none, and this is for nobody"
+                "a target with rules to apply to ({label} has none, or more specific policies cover them all)"
             );
             problems.push(loaded.not_honoured("spec.targetRefs", what));
         }
@@ -65,16 +66,16 @@ pub(super) fn compile(context: &Context<'_, '_>, budgets: &mut BudgetBuilder, pr
     }
 }
 
-/// What a policy says of its targets.
+/// The target references of a policy.
 pub(in crate::compile) fn written(spec: &BackendTrafficPolicySpec) -> Written<'_> {
     let BackendTrafficPolicySpec { target_ref, target_refs, target_selectors, .. } = spec;
     Written { one: target_ref.as_ref(), several: target_refs, selectors: target_selectors }
 }
 
-/// Tells every field that is not read.
+/// Reports every unsupported field, and a missing target.
 fn others(loaded: &Loaded, spec: &BackendTrafficPolicySpec, problems: &mut Vec<Problem>) {
     for field in unread(&loaded.json["spec"], "") {
-        let what = "limits, retries, time-outs and maxParallelRequests: the rest is as the gateway has it";
+        let what = "only rate limits, retries, timeouts and maxParallelRequests (other settings are not supported)";
         problems.push(loaded.not_honoured(&format!("spec.{field}"), what));
     }
     if written(spec).is_empty() {
@@ -82,7 +83,7 @@ fn others(loaded: &Loaded, spec: &BackendTrafficPolicySpec, problems: &mut Vec<P
     }
 }
 
-/// The fields below a path that nobody reads.
+/// The paths of the unsupported fields below `path`.
 fn unread(written: &Value, path: &str) -> Vec<String> {
     let fields = written.as_object().into_iter().flatten().filter(|(_, value)| !value.is_null());
     let of_field = |(name, value): (&String, &Value)| {
@@ -99,7 +100,7 @@ fn unread(written: &Value, path: &str) -> Vec<String> {
     fields.flat_map(of_field).collect()
 }
 
-/// How many requests a backend has at once, as a budget that is given back.
+/// Compiles `maxParallelRequests` into a concurrency budget per backend.
 fn at_once(
     context: &Context<'_, '_>,
     loaded: &Loaded,
@@ -118,7 +119,8 @@ fn at_once(
             on_exhausted: OnExhausted::NextPriority,
         };
         let rules = Some(rules.clone().into());
-        let kept = KeptBudget { rules, holding: Holding::Returned, ..of_resource(loaded, budget, None) };
+        let defaults = super::budgets::kept(loaded, budget, None);
+        let kept = KeptBudget { rules, holding: Holding::Returned, ..defaults };
         add(context, (loaded, "spec.circuitBreaker"), kept, (budgets, problems));
     }
 }
@@ -130,7 +132,7 @@ fn rules<'s>(
 ) -> &'s [RateLimitRule] {
     let Some(RateLimit { limit_type, global, local }) = &spec.rate_limit else { return &[] };
     if local.is_some() || *limit_type == Some(RateLimitType::Local) {
-        let what = "a global limit: each holds over all nodes here, and local ones are not served";
+        let what = "a global rate limit (local limits are not supported; all limits are cluster-wide)";
         problems.push(loaded.not_honoured("spec.rateLimit.local", what));
     }
     match global {
@@ -148,7 +150,7 @@ fn compile_rule(
     let RateLimitRule { client_selectors, limit, cost, shared, shadow_mode } = rule;
     let path = format!("spec.rateLimit.global.rules[{at}]");
     if limit.from_metadata.is_some() {
-        let what = "requests and unit: there are no other filters here that could write a limit";
+        let what = "requests and unit instead (limits from dynamic metadata are not supported)";
         problems.push(loaded.not_honoured(&format!("{path}.limit.fromMetadata"), what));
     }
     let Some(selected) = selectors::read(loaded, &path, client_selectors, problems) else { return };
@@ -168,7 +170,7 @@ fn compile_rule(
             }
         };
         if *shared && shares.len() > 1 {
-            let what = "routes that count the same under one key: they don't, and do not share a counter";
+            let what = "the same cost on all routes (routes with different costs get separate counters)";
             problems.push(loaded.not_honoured(&format!("{path}.shared"), what));
         }
         for share in shares {
@@ -181,7 +183,7 @@ fn compile_rule(
     }
 }
 
-/// The rules, by what their routes count.
+/// Groups the rules by their cost expression.
 fn shares(
     context: &Context<'_, '_>,
     (label, rules): (String, &[usize]),
@@ -200,7 +202,7 @@ fn shares(
     Ok(by_source.into_iter().map(share).collect())
 }
 
-/// What a request counts in all, as an expression.
+/// The total cost of a request under a rule, as a CEL expression.
 fn source(
     context: &Context<'_, '_>,
     rule: usize,
@@ -212,7 +214,7 @@ fn source(
         None => DEFAULT_COUNT,
         Some(CostSpecifier { from: CostFrom::Number, number, metadata: _ }) => number.unwrap_or(0),
         Some(CostSpecifier { from: CostFrom::Metadata, .. }) => {
-            let what = "a Number: when a request comes nothing is counted yet".to_owned();
+            let what = "Number (usage is not known when a request arrives)".to_owned();
             return Err(("cost.request.from", "Metadata".to_owned(), what));
         }
     };
@@ -225,12 +227,12 @@ fn source(
     };
     let Some(CostMetadata { namespace, key }) = counted else { return constant(on_request) };
     if namespace != COST_NAMESPACE {
-        let what = format!("{COST_NAMESPACE}: there are no other filters here that write metadata");
+        let what = format!("{COST_NAMESPACE} (other metadata namespaces are not supported)");
         return Err(("cost.response.metadata.namespace", shown(namespace), what));
     }
     let of_rule = &context.routed.rules[rule];
     let Some(cost) = of_rule.costs.iter().find(|cost| cost.metadata_key == *key) else {
-        let what = format!("a metadataKey of llmRequestCosts of {} or its Gateway", of_rule.route);
+        let what = format!("a metadataKey from the llmRequestCosts of {} or its Gateway", of_rule.route);
         return Err(("cost.response.metadata.key", shown(key), what));
     };
     Ok(match on_request {
@@ -241,7 +243,7 @@ fn source(
 
 fn constant(count: u64) -> Result<String, (&'static str, String, String)> {
     match count {
-        0 => Err(("cost", "0".to_owned(), "a count of more than nothing: it would limit nobody".to_owned())),
+        0 => Err(("cost", "0".to_owned(), "a cost greater than 0".to_owned())),
         count => Ok(format!("{count}u")),
     }
 }
@@ -255,7 +257,8 @@ fn kept(
     let Share { label, rules, source } = share;
     let RateLimitValue { requests, unit: window, from_metadata: _ } = limit;
     let (unit, expression) = measures::of_source(&source)?;
-    // What is known beforehand is held; what is counted when the answer is whole lets the request pass that crosses the limit.
+    // A constant cost is reserved in full. A cost that is known only after the response admits the request that crosses
+    // the limit.
     let is_known = source.trim_end_matches('u').parse::<u64>().is_ok();
     let holding = if is_known { Holding::Most } else { Holding::Least };
     let every = match window {
@@ -267,7 +270,7 @@ fn kept(
         RateLimitUnit::Year => Period::Year,
     };
     let mut per = selected.per.clone();
-    // Each route of a Gateway has counters of its own.
+    // Each route of a Gateway has its own counters.
     if !shared && label.starts_with("gateway/") {
         per.insert(0, Dimension::Route);
     }

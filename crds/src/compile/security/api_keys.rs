@@ -1,4 +1,4 @@
-//! `apiKeyAuth`: clients and their keys, from Secrets.
+//! Compiles `apiKeyAuth`, which reads client names and their API keys from Secrets.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,10 +14,10 @@ use crate::snapshot::{
     Allowed, ApiKeyAccess, Consumer, ConsumerBuilder, Digest, Holder, KeySource, ResourceName, Taken,
 };
 
-/// The scheme that is taken off where keys come in `Authorization`.
+/// The prefix that is stripped from a key in the `Authorization` header.
 pub(super) const BEARER: &str = "Bearer ";
 
-/// The clients of a policy; None where a Secret can't be read.
+/// Compiles the clients of a policy. Returns `None` if a Secret cannot be read.
 pub(super) fn compile(
     index: &Index<'_>,
     loaded: &Loaded,
@@ -35,7 +35,7 @@ pub(super) fn compile(
             found.map_err(|what| problems.push(loaded.problem(&field, shown(&reference.name), what))).ok()?;
         for client in found.spec.keys() {
             if !seen.insert(client) {
-                continue; // Envoy Gateway: of a client that is twice there the first counts.
+                continue; // As in Envoy Gateway, the first entry for a client applies.
             }
             let key = certificates::text(found, client, problems);
             let key = key
@@ -44,7 +44,7 @@ pub(super) fn compile(
             let holder = holder(loaded, client);
             clients.add(&holder.consumer);
             if let Err(Taken { by }) = clients.add_key(Digest::of(key.expose().as_bytes()), holder) {
-                let what = format!("a key for each client: {client} has that of {by}");
+                let what = format!("a unique key for each client ({client} has the same key as {by})");
                 problems.push(loaded.problem(&field, shown(&reference.name), what));
             }
         }

@@ -1,5 +1,5 @@
-//! SecurityPolicies to what callers have to prove. A policy that can't be kept whole closes its targets: nothing is opened
-//! to callers that somebody wanted checked.
+//! Compiles SecurityPolicies into authentication and CORS settings. It fails closed: a policy that cannot be fully
+//! enforced disables its targets.
 
 mod api_keys;
 pub(super) mod oauth;
@@ -21,10 +21,11 @@ use crate::resources::{
 };
 use crate::snapshot::{Access, Attachment, Cors, Issuer, JwtAccess, ResourceName};
 
-/// How the policies begin that Envoy AI Gateway makes for each Gateway, `internal/controller`.
+/// The name prefix of the EnvoyExtensionPolicies that Envoy AI Gateway generates per Gateway (see its
+/// `internal/controller`).
 const OF_AI_GATEWAY: &str = "ai-eg-eep-";
 
-/// What a policy is for.
+/// A resolved policy target.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Target {
     Gateway(ResourceName),
@@ -33,17 +34,17 @@ enum Target {
     Rule(ResourceName, String),
 }
 
-/// What callers have to prove, and where.
+/// An access policy, if any, and the attachments that it applies to.
 pub(super) type Guarded = (Option<Arc<Access>>, Arc<[Attachment]>);
 
-/// What callers have to prove, by target.
+/// The compiled SecurityPolicies, by target.
 #[derive(Debug, Default)]
 pub(super) struct Guards {
     by_target: BTreeMap<Target, Arc<Access>>,
     pub(super) issuers: Vec<Arc<Issuer>>,
 }
 
-/// Compiles every SecurityPolicy, older ones first. Targets of those that can't be kept are closed in the index.
+/// Compiles every SecurityPolicy, oldest first. Marks the targets of unenforceable policies as disabled in the index.
 pub(super) fn compile(index: &mut Index<'_>, problems: &mut Vec<Problem>) -> Guards {
     close_extended(index, problems);
     let mut policies: Vec<Entry<'_, SecurityPolicySpec>> = index.access_policies.iter().collect();
@@ -52,7 +53,7 @@ pub(super) fn compile(index: &mut Index<'_>, problems: &mut Vec<Problem>) -> Gua
     let mut closed = Vec::new();
     for policy in policies {
         let kept = access(index, policy, problems).filter(|access| {
-            // Every target must have it: where one can't, all are closed, which says so soonest.
+            // If one target is invalid, all targets are disabled, so that the mistake is noticed at once.
             guards.protect(index, policy, access, problems)
         });
         if kept.is_none() {
@@ -68,8 +69,8 @@ pub(super) fn compile(index: &mut Index<'_>, problems: &mut Vec<Problem>) -> Gua
 }
 
 impl Guards {
-    /// Where a rule hangs at a Gateway, by what its callers have to prove there: by the rule's own policy, else the route's, else
-    /// the listener's, else the Gateway's.
+    /// Groups a rule's attachments to a Gateway by the policy that applies. The order of precedence is rule, route,
+    /// listener, Gateway.
     pub(super) fn apart(
         &self,
         (route, rule): (&ResourceName, Option<&str>),
@@ -97,7 +98,7 @@ impl Guards {
         apart.into_iter().map(|(access, places)| (access.cloned(), places.into())).collect()
     }
 
-    /// False where a target can't be had.
+    /// Applies a policy to its targets. Returns false if a target cannot be resolved.
     fn protect(
         &mut self,
         index: &Index<'_>,
@@ -110,7 +111,7 @@ impl Guards {
         for (field, target) in targets(spec).all(index, loaded) {
             match read(index, loaded, &target) {
                 Ok(target) if self.by_target.contains_key(&target) => {
-                    let what = "a target that no earlier SecurityPolicy is for; the earlier one counts";
+                    let what = "a target without another SecurityPolicy (the older policy applies)";
                     problems.push(loaded.problem(&field, "", what));
                 }
                 Ok(target) => {
@@ -141,7 +142,7 @@ fn read(index: &Index<'_>, loaded: &Loaded, target: &PolicyTarget) -> Result<Tar
             if gateway.spec.listeners.iter().any(|listener| *listener.name == **section) {
                 return Ok(Target::Listener(name, section.to_string()));
             }
-            Err((".sectionName", format!("the name of a listener of {name}; the Gateway is not opened")))
+            Err((".sectionName", format!("the name of a listener of {name} (the Gateway is not opened)")))
         }
         (GATEWAY_GROUP, "HTTPRoute", section) | (AI_GROUP, "AIGatewayRoute", section) => {
             let Some(rules) = index.rule_names(&name) else {
@@ -151,11 +152,11 @@ fn read(index: &Index<'_>, loaded: &Loaded, target: &PolicyTarget) -> Result<Tar
             if rules.contains(&&**section) {
                 return Ok(Target::Rule(name, section.to_string()));
             }
-            Err((".sectionName", format!("the name of a rule of {name}; the route is not served")))
+            Err((".sectionName", format!("the name of a rule of {name} (the route is not served)")))
         }
         (_, _, _) => {
             let what =
-                format!("a Gateway or HTTPRoute of {GATEWAY_GROUP}, or an AIGatewayRoute of {AI_GROUP}");
+                format!("a Gateway or HTTPRoute of group {GATEWAY_GROUP}, or an AIGatewayRoute of group {AI_GROUP}");
             Err((".kind", what))
         }
     }
@@ -166,7 +167,8 @@ fn targets(spec: &SecurityPolicySpec) -> Written<'_> {
     Written { one: target_ref.as_ref(), several: target_refs, selectors: target_selectors }
 }
 
-/// Closes what programs were to look at: none is run here. Envoy AI Gateway makes such policies for itself, and what they do is done.
+/// Disables the targets of EnvoyExtensionPolicies, because Tollgate runs no extensions. Policies generated by Envoy AI
+/// Gateway are skipped, because their function is built in.
 fn close_extended(index: &mut Index<'_>, problems: &mut Vec<Problem>) {
     let policies: Vec<Entry<'_, ExtensionPolicySpec>> = index.extension_policies.iter().collect();
     for Entry { loaded, spec } in
@@ -176,7 +178,7 @@ fn close_extended(index: &mut Index<'_>, problems: &mut Vec<Problem>) {
         let written = Written { one: target_ref.as_ref(), several: target_refs, selectors: target_selectors };
         let targets = written.all(index, loaded);
         let named = targets.iter().map(|(_, target)| (target.kind.to_string(), target.name.to_string()));
-        let what = "no programs that look at requests: none is run here, and what this is for is not served without it";
+        let what = "no extensions (they are not supported, so the targets of this policy are disabled)";
         problems.push(loaded.problem("spec", "", what));
         if !targets.is_empty() || written.is_empty() {
             let rejected = RejectedPolicy { kind: Protection::Access, targets: named.collect() };
@@ -200,7 +202,7 @@ fn read_cors(written: &CorsText) -> Cors {
     }
 }
 
-/// What a policy asks for; None where that can't be done whole.
+/// Compiles a policy's settings. Returns `None` if they cannot be fully enforced.
 fn access(
     index: &Index<'_>,
     policy: Entry<'_, SecurityPolicySpec>,
@@ -210,12 +212,12 @@ fn access(
     let SecurityPolicySpec { jwt, api_key_auth, cors, .. } = spec;
     let mut whole = others(loaded, problems);
     if targets(spec).is_empty() {
-        let what = "targetRef or targetRefs: without them it may be for anything, and nothing of the namespace is opened";
+        let what = "targetRef or targetRefs (without a target, all Gateways and routes in the namespace are disabled)";
         problems.push(loaded.problem("spec.targetRefs", "none", what));
         whole = false;
     }
     if whole && jwt.is_none() && api_key_auth.is_none() && cors.is_none() {
-        problems.push(loaded.problem("spec", "", "jwt, apiKeyAuth or cors: it says nothing"));
+        problems.push(loaded.problem("spec", "", "jwt, apiKeyAuth or cors"));
     }
     let jwt = jwt.as_ref().map(|jwt| tokens::compile(index, loaded, jwt, problems));
     let api_keys = api_key_auth.as_ref().map(|auth| api_keys::compile(index, loaded, auth, problems));
@@ -226,7 +228,7 @@ fn access(
         .then(|| Arc::new(Access { policy: loaded.name.to_string(), jwt, api_keys, cors }))
 }
 
-/// Tells every field that is not read. False where one of them asks for a check.
+/// Reports every unsupported field. Returns false if one of them is an access check.
 fn others(loaded: &Loaded, problems: &mut Vec<Problem>) -> bool {
     let written = loaded.json["spec"].as_object();
     let written = written.into_iter().flat_map(|fields| fields.iter().filter(|(_, value)| !value.is_null()));
@@ -234,9 +236,9 @@ fn others(loaded: &Loaded, problems: &mut Vec<Problem>) -> bool {
     for (field, _) in written.filter(|(field, _)| !SECURITY_FIELDS.contains(&field.as_str())) {
         let path = format!("spec.{field}");
         if HARMLESS_FIELDS.contains(&field.as_str()) {
-            problems.push(loaded.not_honoured(&path, "jwt and apiKeyAuth alone"));
+            problems.push(loaded.not_honoured(&path, "only jwt, apiKeyAuth and cors"));
         } else {
-            let what = "jwt and apiKeyAuth alone: other checks are not done, and the targets are not opened without them";
+            let what = "only jwt, apiKeyAuth and cors (other checks are not supported, so the targets are disabled)";
             problems.push(loaded.problem(&path, "", what));
             whole = false;
         }

@@ -1,4 +1,4 @@
-//! What an MCPRoute asks of callers itself: tokens of an authorization server, or keys.
+//! Compiles an MCPRoute's own authentication: OAuth access tokens or API keys.
 
 use std::sync::Arc;
 
@@ -11,11 +11,10 @@ use crate::problem::Problem;
 use crate::resources::{McpJwks, McpOauth, McpSecurityPolicy, ResourceMetadata};
 use crate::snapshot::{Access, Issuer, Jwks, JwtAccess};
 
-/// Its problem was told.
+/// The policy cannot be enforced, and its problem has been reported.
 pub(in crate::compile) struct Unchecked;
 
-/// What its callers have to prove, or nothing. An error: it can't be checked whole, and the route must not be
-/// served.
+/// Compiles the route's authentication, if it has any. On an error, the route must not be served.
 pub(in crate::compile) fn access(
     index: &Index<'_>,
     loaded: &Loaded,
@@ -24,12 +23,12 @@ pub(in crate::compile) fn access(
 ) -> Result<Option<Arc<Access>>, Unchecked> {
     let McpSecurityPolicy { oauth, api_key_auth, ext_auth, authorization: _, merge_type } = policy;
     if merge_type.is_some() {
-        let what = "nothing: what the route asks for goes before what its Gateway does";
+        let what = "no mergeType (the route's policy always overrides the Gateway's)";
         problems.push(loaded.not_honoured("spec.securityPolicy.mergeType", what));
     }
     if ext_auth.is_some() {
         let what =
-            "oauth and apiKeyAuth alone: no other service is asked, and the route is not served without it";
+            "only oauth and apiKeyAuth (extAuth is not supported, so the route is not served)";
         problems.push(loaded.problem("spec.securityPolicy.extAuth", "", what));
         return Err(Unchecked);
     }
@@ -78,18 +77,19 @@ fn issuer(
         audiences: audiences.clone(),
         jwks,
         claims: claims.ok()?,
-        // The protocol wants it there, and never in the query.
+        // MCP requires the token in the `Authorization` header and forbids it in the query.
         sources: tokens::usual_sources().into_iter().take(1).collect(),
     })
 }
 
-/// What the issuer says of itself.
+/// A key set that is discovered through the issuer's metadata.
 pub(in crate::compile) fn discovered(oauth: &McpOauth) -> Jwks {
     let named = oauth.authorization_server_metadata_url.clone();
     Jwks::Discovered { metadata: named.map_or_else(|| well_known(&oauth.issuer), |url| vec![url]) }
 }
 
-/// Where an issuer's metadata may be: RFC 8414, section 3, puts the path last, OpenID Connect Discovery first.
+/// The possible URLs of an issuer's metadata. RFC 8414, section 3, puts the issuer's path after the well-known part,
+/// and OpenID Connect Discovery puts it before.
 fn well_known(issuer: &str) -> Vec<String> {
     let issuer = issuer.trim_end_matches('/');
     let after_scheme = issuer.find("://").map_or(0, |at| at + 3);
@@ -101,7 +101,7 @@ fn well_known(issuer: &str) -> Vec<String> {
     ]
 }
 
-/// What clients are told of the resource (RFC 9728, section 2).
+/// The protected resource metadata document (RFC 9728, section 2).
 pub(in crate::compile) fn resource_metadata(
     McpOauth { issuer, protected_resource_metadata, .. }: &McpOauth,
 ) -> String {

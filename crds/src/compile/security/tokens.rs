@@ -1,4 +1,4 @@
-//! `jwt`: issuers, and what their tokens are verified against.
+//! Compiles `jwt` providers: issuers, key sets and token locations.
 
 use std::sync::Arc;
 
@@ -8,18 +8,19 @@ use serde_json::Value;
 use super::api_keys::BEARER;
 use crate::compile::index::Index;
 use crate::load::Loaded;
-use crate::problem::{Problem, shown};
+use crate::problem::{FieldError, Problem, shown};
 use crate::resources::{
     ClaimToHeader, Jwt, JwtExtractor, JwtHeader, JwtProvider, LocalJwks, RemoteJwks, ValueReference,
 };
 use crate::snapshot::{ClaimHeader, Issuer, Jwks, JwtAccess, KeySource, MODEL_HEADER, ResourceName};
 
-/// The parameter of the query in which a token may stand where nothing is said (RFC 6750, section 2.3).
+/// The default query parameter for a token (RFC 6750, section 2.3).
 const TOKEN_PARAMETER: &str = "access_token";
-/// The key of a ConfigMap that holds a key set.
+/// The ConfigMap key that holds a JWKS.
 const JWKS_KEY: &str = "jwks";
 
-/// The issuers of a policy. Those that can't be used are left out, which lets nobody more in; None where none is left.
+/// Compiles the issuers of a policy. Invalid ones are skipped, which admits no extra clients. Returns `None` if none is
+/// valid.
 pub(super) fn compile(
     index: &Index<'_>,
     loaded: &Loaded,
@@ -44,7 +45,7 @@ fn issuer(
     loaded: &Loaded,
     (path, provider): (&str, &JwtProvider),
     problems: &mut Vec<Problem>,
-) -> Result<Issuer, (String, String, String)> {
+) -> Result<Issuer, FieldError> {
     let JwtProvider {
         name,
         issuer,
@@ -57,7 +58,7 @@ fn issuer(
     } = provider;
     let jwks = match (remote_jwks, local_jwks) {
         (Some(remote), _) => fetched(loaded, (path, remote), problems),
-        (None, Some(local)) => self::local(index, loaded, local)?,
+        (None, Some(spec)) => local(index, loaded, spec)?,
         (None, None) => return Err(no_key_set()),
     };
     Ok(Issuer {
@@ -70,11 +71,8 @@ fn issuer(
     })
 }
 
-/// What is wrong: field, value, and what was expected.
-type Fault = (String, String, String);
-
-/// A key set that is written down.
-pub(super) fn local(index: &Index<'_>, loaded: &Loaded, local: &LocalJwks) -> Result<Jwks, Fault> {
+/// Reads a JWKS that is inline or in a ConfigMap.
+pub(super) fn local(index: &Index<'_>, loaded: &Loaded, local: &LocalJwks) -> Result<Jwks, FieldError> {
     let text = here(index, loaded, local);
     let text = text.map_err(|what| ("localJWKS.valueRef".to_owned(), String::new(), what))?;
     let keys: Option<Value> = serde_json::from_str(&text).ok();
@@ -82,16 +80,16 @@ pub(super) fn local(index: &Index<'_>, loaded: &Loaded, local: &LocalJwks) -> Re
     if has_keys { Ok(Jwks::Local(text)) } else { Err(no_key_set()) }
 }
 
-fn no_key_set() -> Fault {
-    let what = "a key set: JSON with a list of keys (RFC 7517)".to_owned();
+fn no_key_set() -> FieldError {
+    let what = "a JWKS: JSON with a non-empty list of keys (RFC 7517)".to_owned();
     ("localJWKS".to_owned(), String::new(), what)
 }
 
-/// Claims that go into headers.
-pub(super) fn claims(written: &[ClaimToHeader]) -> Result<Vec<ClaimHeader>, Fault> {
+/// Compiles `claimToHeaders`.
+pub(super) fn claims(written: &[ClaimToHeader]) -> Result<Vec<ClaimHeader>, FieldError> {
     let read = written.iter().enumerate().map(|(at, claim)| {
         read_claim(claim).ok_or_else(|| {
-            let what = format!("the name of a header, and not {MODEL_HEADER}, which the gateway sets");
+            let what = format!("a valid header name other than {MODEL_HEADER}, which the gateway sets");
             (format!("claimToHeaders[{at}].header"), shown(&claim.header), what)
         })
     });
@@ -111,7 +109,7 @@ pub(super) fn fetched(
         ("cacheDuration", cache_duration),
     ];
     for (field, _) in others.iter().filter(|(_, value)| value.is_some()) {
-        let what = "uri alone: it is fetched straight from there";
+        let what = "only uri (the key set is fetched directly from it)";
         problems.push(loaded.not_honoured(&format!("{path}.remoteJWKS.{field}"), what));
     }
     Jwks::Remote { uri: uri.clone() }
@@ -132,7 +130,7 @@ fn here(index: &Index<'_>, loaded: &Loaded, local: &LocalJwks) -> Result<String,
     let found = index.config_map(&target)?;
     let data = &found.spec.data;
     let text = data.get(JWKS_KEY).or_else(|| data.values().next());
-    text.cloned().ok_or_else(|| format!("a ConfigMap with a key {JWKS_KEY}"))
+    text.cloned().ok_or_else(|| format!("a ConfigMap with the key {JWKS_KEY}"))
 }
 
 fn read_claim(ClaimToHeader { header, claim }: &ClaimToHeader) -> Option<ClaimHeader> {
