@@ -1,7 +1,7 @@
-//! Reading a few members of a JSON text without copying it and without trusting it.
+//! Lenient, zero-copy deserializers for reading a few members of untrusted JSON.
 //!
-//! Every event of every stream is read with these types, so they neither allocate for the usual case nor fail for a
-//! member that is not of the usual type: an answer that we understand in part still passes and still counts.
+//! Every stream event is parsed with these types. They do not allocate in the common case and do not fail on an
+//! unexpected type, so a partly understood response is still forwarded and metered.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -9,7 +9,8 @@ use std::ops::Deref;
 
 use serde::de::{Deserialize, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 
-/// A string, borrowed where it has no escapes. (serde borrows no `Cow` inside an `Option`.) Other types read as empty.
+/// A string that is borrowed unless it has escapes (serde never borrows a `Cow` inside an `Option`). Other JSON types
+/// deserialize as the empty string.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Text<'a>(pub(crate) Cow<'a, str>);
 
@@ -21,17 +22,17 @@ impl Deref for Text<'_> {
     }
 }
 
-/// How many bytes of text a value holds: a string's length, or the sum over what is nested in it.
+/// The number of text bytes in a value: the length of a string, or the sum over all nested strings.
 ///
 /// Some providers send content and reasoning as lists of parts where others send one string.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct TextBytes(pub(crate) u64);
 
-/// A token count: whole numbers as they are, fractions cut, anything else absent.
+/// A token count. Fractions are truncated, and values that are not numbers become `None`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Count(pub(crate) Option<u64>);
 
-/// Whether a value is there and not null.
+/// Whether a value is present and not null.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Present(pub(crate) bool);
 
@@ -56,12 +57,12 @@ impl<'de> Deserialize<'de> for Count {
 
 impl<'de> Deserialize<'de> for Present {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        // The default is what null reads as.
+        // `null` deserializes to the first argument.
         deserializer.deserialize_any(Loose(Self(false), |_| Self(true)))
     }
 }
 
-/// What `Loose` came across; lists and objects are skipped and are `Other`.
+/// The value that `LenientVisitor` found. Booleans, arrays and objects are `Other`.
 enum Read<'de, 'p> {
     Borrowed(&'de str),
     Passing(&'p str),
@@ -69,7 +70,7 @@ enum Read<'de, 'p> {
     Other,
 }
 
-/// Reads any value: null as the given default, everything else through the given function.
+/// Accepts any JSON value: returns the given default for `null`, and calls the given function otherwise.
 struct Loose<'de, T>(T, fn(Read<'de, '_>) -> T);
 
 impl<'de, T> Visitor<'de> for Loose<'de, T> {
@@ -102,7 +103,7 @@ impl<'de, T> Visitor<'de> for Loose<'de, T> {
     #[expect(
         clippy::cast_possible_truncation,
         clippy::cast_sign_loss,
-        reason = "the cast saturates, which is what a nonsense count deserves"
+        reason = "saturating is acceptable for an invalid count"
     )]
     fn visit_f64<E>(self, number: f64) -> Result<T, E> {
         Ok((self.1)(Read::Number(number as u64)))
@@ -129,7 +130,7 @@ impl<'de> Deserialize<'de> for TextBytes {
     }
 }
 
-/// Sums the lengths of all strings that are values, at any depth.
+/// Sums the lengths of all string values at any depth. Keys are not counted.
 struct Weigh;
 
 impl<'de> Visitor<'de> for Weigh {

@@ -1,9 +1,9 @@
-//! How many tokens a request can be at most, before anybody counted them.
+//! Computes an upper bound on the tokens of a request, before the provider counts them.
 //!
-//! A byte-level tokenizer never makes more tokens of a text than it has bytes, and what stands around texts (roles, the
-//! borders of messages, the beginning of the answer) is a few tokens each, whatever template writes it. So texts are bounded by
-//! their bytes; what is neither text nor a setting, such as tools, by all of its bytes as JSON has them, where escapes only make
-//! them longer. Images are the exception: what they cost has nothing to do with their bytes.
+//! A byte-level tokenizer produces at most one token per byte, and chat templates add only a few tokens for each role,
+//! message delimiter and response prefix. Text is therefore bounded by its length in bytes. Other content, such as tool
+//! definitions, is bounded by the length of its JSON, which escapes can only increase. Images are the exception: their
+//! cost does not depend on their size in bytes.
 
 mod gemini;
 pub(crate) mod media;
@@ -24,31 +24,31 @@ use crate::walk::Walk;
 use media::Contents;
 use scale::{Measure, Scale};
 
-/// What a request may be at most.
+/// An upper bound on what a request can consume.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Bound {
     /// Input tokens.
     pub input: u64,
-    /// Answers that the one cap on output tokens counts for: each may be as long as it says.
+    /// The number of choices to generate. The output token cap applies to each choice separately.
     pub answers: u64,
-    /// Output tokens that no cap counts for: of images, and of sound.
+    /// Output tokens that the output cap does not limit, such as generated images and audio.
     pub made: u64,
-    /// The request names what is kept elsewhere, such as a file: up to the model's context may come to its input.
+    /// The request references stored content, such as a file, so its input may fill the model's context window.
     pub refers: bool,
-    /// It goes on from an earlier answer, which comes to its input with all that went before it.
+    /// The request continues an earlier response, whose whole conversation is added to the input.
     pub continues: bool,
-    /// What the provider may search for. Its results are not in `input`.
+    /// The max number of searches by the provider. Search results are not included in `input`.
     pub searches: Searches,
 }
 
 impl Bound {
-    /// Of a request that is known by its length alone.
+    /// The bound of a request for which only the input size is known.
     pub fn of_input(input: u64) -> Self {
         Self { input, answers: 1, made: 0, refers: false, continues: false, searches: Searches::default() }
     }
 }
 
-/// The answer that a request goes on from.
+/// Returns the request's `previous_response_id`.
 pub fn previous_response(body: &[u8]) -> Option<String> {
     let text = std::str::from_utf8(body).ok()?;
     let mut previous = None;
@@ -61,24 +61,24 @@ pub fn previous_response(body: &[u8]) -> Option<String> {
     previous
 }
 
-/// The beginning of a prompt and that of an answer, where a template writes them.
+/// Tokens that a chat template adds at the start of the prompt and of the response.
 const REQUEST_TOKENS: u64 = 8;
-/// A message's role and borders: ChatML takes four or five, Llama 3 five.
+/// Tokens for a message's role and delimiters: four or five in ChatML, five in Llama 3.
 const MESSAGE_TOKENS: u64 = 6;
-/// What providers say to a model that has tools: up to 804 at Anthropic.
+/// Tokens of the system prompt that providers add for tool use: up to 804 at Anthropic.
 /// <https://platform.claude.com/docs/en/agents-and-tools/tool-use/overview>
 const TOOLS_TOKENS: u64 = 804;
-/// An image in full detail: 1,445 for OpenAI's tiles, up to 4,784 for Anthropic's.
+/// Tokens of a high-detail image: 1,445 at OpenAI, up to 4,784 at Anthropic.
 /// <https://platform.claude.com/docs/en/build-with-claude/vision>
 const IMAGE_TOKENS: u64 = 4_784;
 
-/// Nobody nests what is said deeper.
+/// The max nesting depth to which message content is inspected.
 const DEEPEST: usize = 32;
 
-/// What an image of the largest size and best quality counts as output: gpt-image-1 says 6,240.
+/// Output tokens of an image at the largest size and best quality. gpt-image-1 reports 6,240.
 const MADE_IMAGE_TOKENS: u64 = 8_000;
 
-/// Bounds a body of which `peek` knows what it is.
+/// Bounds a JSON or multipart body, depending on what `peek` found.
 pub fn bound_peeked(endpoint: Endpoint, peek: &Peek, body: &[u8]) -> Bound {
     match &peek.form {
         Some(form) => Contents::of_form(endpoint, form, body).bound(),
@@ -86,24 +86,24 @@ pub fn bound_peeked(endpoint: Endpoint, peek: &Peek, body: &[u8]) -> Bound {
     }
 }
 
-/// Bounds a body that [`peek`](crate::peek::peek) has let through.
+/// Bounds a JSON body that [`peek`](crate::peek::peek) has validated.
 pub fn bound(endpoint: Endpoint, body: &[u8]) -> Bound {
     measured(endpoint, body, Measure::Bytes)
 }
 
-/// The same by a count of its tokens, which is exact for the texts of OpenAI's models and near for others. It takes some
-/// milliseconds for a megabyte.
+/// Like [`bound`], but runs the tokenizer. Text counts are exact for OpenAI models and approximate for others. Takes a
+/// few milliseconds per megabyte.
 pub fn count(endpoint: Endpoint, body: &[u8], model: &str) -> Bound {
     measured(endpoint, body, Measure::Tokens(model))
 }
 
-/// Whether a body may have sound or images. False only where no API has a word for them.
+/// Whether a body may contain audio, images or video. This is a substring search, so false positives are possible.
 pub fn may_have_media(body: &[u8]) -> bool {
     static WORDS: LazyLock<[Finder<'_>; 3]> = LazyLock::new(|| ["audio", "image", "video"].map(Finder::new));
     WORDS.iter().any(|word| word.find(body).is_some())
 }
 
-/// Whether texts of this model are counted as its provider does.
+/// Whether the built-in tokenizer matches the provider's tokenizer for this model.
 pub fn is_exact(model: &str) -> bool {
     tokenizer::is_openais(model)
 }
@@ -123,7 +123,7 @@ fn measured(endpoint: Endpoint, body: &[u8], measure: Measure<'_>) -> Bound {
     Bound {
         input: REQUEST_TOKENS.saturating_add(input),
         answers: answers.saturating_mul(prompts).max(1),
-        // Typed answers repeat the names that questions have, and little more.
+        // A System One response is little more than the question names from the request.
         made: if endpoint == Endpoint::SystemOne { length(body) } else { 0 },
         refers: scale.refers,
         continues: scale.continues,
@@ -131,19 +131,19 @@ fn measured(endpoint: Endpoint, body: &[u8], measure: Measure<'_>) -> Bound {
     }
 }
 
-/// What a body's fields come to.
+/// Totals over the top-level fields of a body.
 struct Fields<'a> {
     scale: Scale<'a>,
     input: u64,
     answers: u64,
     prompts: u64,
     searches: Searches,
-    /// The client's own limit for all tools that the provider runs.
+    /// The client's `max_tool_calls`, which limits all tools that the provider runs.
     tool_calls: u64,
 }
 
 impl<'a> Fields<'a> {
-    /// None: it is no object.
+    /// Returns `None` if the body is not a JSON object.
     fn read(body: &[u8], measure: Measure<'a>) -> Option<Self> {
         let mut walk = Walk::before(std::str::from_utf8(body).ok()?);
         (walk.first() == Some(b'{')).then_some(())?;
@@ -174,7 +174,7 @@ impl<'a> Fields<'a> {
             }
             "prompt" => {
                 self.prompts = prompts(*value);
-                scale.refers |= value.first() == Some(b'{'); // A template that OpenAI keeps.
+                scale.refers |= value.first() == Some(b'{'); // A prompt template stored at OpenAI.
                 Said::Messages.cost(value, scale, DEEPEST)
             }
             "contents" | "systemInstruction" | "system_instruction" => gemini::contents(value, scale),
@@ -200,7 +200,7 @@ impl<'a> Fields<'a> {
                 scale.refers |= value.first() != Some(b'n');
                 scale.written(value)
             }
-            // Settings: what is said to the model is a string that is not the model's name, or has parts.
+            // These are settings. Any other string, object or array may become part of the prompt.
             "model" | "user" | "service_tier" => {
                 value.pass();
                 0
@@ -214,19 +214,19 @@ impl<'a> Fields<'a> {
     }
 }
 
-/// What is said to the model.
+/// The position of a JSON value within the prompt.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Said {
-    /// A text, or a list of texts or messages.
+    /// A string, or an array of strings or messages.
     Messages,
-    /// A message, or a part of one.
+    /// A message or a content part.
     Message,
-    /// A message's text, or its parts.
+    /// The content of a message: a string or an array of parts.
     Content,
 }
 
 impl Said {
-    /// What is written around a text of this kind.
+    /// Template tokens added around a value at this position.
     const fn around(self) -> u64 {
         match self {
             Self::Messages => MESSAGE_TOKENS,
@@ -234,7 +234,7 @@ impl Said {
         }
     }
 
-    /// Below `depth` all counts as it is written.
+    /// Values nested deeper than `depth` are counted as raw JSON.
     fn cost(self, value: &mut Walk<'_>, scale: &mut Scale<'_>, depth: usize) -> u64 {
         match value.first() {
             Some(b'{') if depth > 0 => self.around() + Self::of_object(value, scale, depth - 1),
@@ -252,7 +252,7 @@ impl Said {
         let (mut sum, each) = match self {
             Self::Messages => (0, MESSAGE_TOKENS),
             Self::Content => (0, 2),
-            Self::Message => (1, 1), // As it is written: a prompt in tokens.
+            Self::Message => (1, 1), // A tokenized prompt, counted like its raw JSON.
         };
         list.elements(|one| sum += each + Self::Message.cost(one, scale, depth));
         sum
@@ -279,17 +279,17 @@ impl Said {
             };
         });
         if is_image {
-            scale.refers = referred; // It is of a known size, wherever it is.
+            scale.refers = referred; // An image has a fixed bound, even if it is only referenced.
             return IMAGE_TOKENS;
         }
         sum
     }
 }
 
-/// Types of parts that show an image, in each dialect's words.
+/// The `type` values of image parts in all dialects.
 const IMAGES: [&str; 4] = ["image_url", "image", "input_image", "image_generation_call"];
 
-/// How many answers completions give: one a prompt; a list of numbers is one prompt in tokens.
+/// The number of prompts in a legacy completions request. An array of numbers is one tokenized prompt.
 fn prompts(mut value: Walk<'_>) -> u64 {
     let (mut all, mut texts) = (0, 0);
     if value.first() == Some(b'[') {

@@ -1,12 +1,12 @@
-//! Changing a few top-level fields of a JSON body without copying the rest of it.
+//! Edits top-level fields of a JSON body without copying the rest.
 //!
 //! ```text
 //! {"model":"a","messages":[ … 2 MB … ],"stream":true}
 //!  ───────▶ set model ─ kept as a slice ────────────▶ append stream_options
 //! ```
 //!
-//! Order, white space and number spellings of what stays are untouched; a body that needs no change leaves as the
-//! very `Bytes` it came in. Names are compared after unescaping.
+//! Unedited fields keep their order, whitespace and number formatting. A body without edits is returned as the same
+//! `Bytes`. Field names are compared after unescaping.
 
 use std::cell::OnceCell;
 use std::ops::Range;
@@ -16,7 +16,7 @@ use serde::de::IgnoredAny;
 
 use crate::scan;
 
-/// A body as a few slices, sent one after the other: untouched parts are never copied.
+/// A body stored as a sequence of slices, so that unchanged parts are never copied.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Segments(Vec<Bytes>);
 
@@ -26,22 +26,22 @@ impl Segments {
         self.0.iter().map(Bytes::len).sum()
     }
 
-    /// True if there is nothing to send.
+    /// Whether the body is empty.
     pub fn is_empty(&self) -> bool {
         self.0.iter().all(Bytes::is_empty)
     }
 
-    /// The slices in the order to send them, to be looked at.
+    /// Borrows the slices in sending order.
     pub fn parts(&self) -> &[Bytes] {
         &self.0
     }
 
-    /// The slices in the order to send them.
+    /// Returns the slices in sending order.
     pub fn into_parts(self) -> Vec<Bytes> {
         self.0
     }
 
-    /// The body in one piece; copies unless it is one already.
+    /// Joins the slices. Copies only if there is more than one.
     pub fn concat(mut self) -> Bytes {
         match self.0.len() {
             1 => self.0.swap_remove(0),
@@ -62,7 +62,7 @@ impl From<Bytes> for Segments {
     }
 }
 
-/// Changes to top-level fields of a JSON body (CRD bodyMutation). Values are JSON literals, checked when built.
+/// Edits to top-level fields of a JSON body (the CRD's `bodyMutation`). Values are validated JSON literals.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct BodyEdits {
     set: Vec<(String, Bytes)>,
@@ -70,8 +70,8 @@ pub struct BodyEdits {
 }
 
 impl BodyEdits {
-    /// Fields to set, with their JSON literals, and fields to remove. A field named in both is set. The error names the
-    /// field whose value is no JSON.
+    /// Takes the fields to set, with their JSON literals, and the fields to remove. A field in both lists is set. The
+    /// error names the field whose value is not valid JSON.
     pub fn new(set: Vec<(String, String)>, remove: Vec<String>) -> Result<Self, (String, serde_json::Error)> {
         let mut checked = Vec::with_capacity(set.len());
         for (field, literal) in set {
@@ -88,25 +88,25 @@ impl BodyEdits {
         &self.set
     }
 
-    /// Fields to take out, unless they are set.
+    /// Fields to remove, unless they are also set.
     pub(crate) fn removed(&self) -> &[String] {
         &self.remove
     }
 
-    /// True if a body stays as it is.
+    /// Whether there are no edits.
     pub fn is_empty(&self) -> bool {
         self.set.is_empty() && self.remove.is_empty()
     }
 }
 
-/// A JSON object on its way to being changed. What is not an object stays as it is.
+/// A JSON object with pending edits. A body that is not an object is left unchanged.
 pub(crate) struct Draft {
     body: Bytes,
-    /// Looked for only when it is needed: most bodies leave as they came.
+    /// Scanned lazily, because most bodies are forwarded unchanged.
     object: OnceCell<Option<scan::Object>>,
-    /// The last word on a field wins: its new value, or its removal.
+    /// The new value of each edited field, or `None` to remove it. The last edit of a field wins.
     changes: Vec<(String, Option<Bytes>)>,
-    /// A number in a field that the body is known not to have. It is alone: nothing else changes.
+    /// Fast path: the only edit is a numeric field that the body is known not to have.
     addition: Option<(&'static str, u64)>,
 }
 
@@ -115,7 +115,7 @@ impl Draft {
         Self { body, object: OnceCell::new(), changes: Vec::new(), addition: None }
     }
 
-    /// The value that `field` will have, as JSON. Given twice, the last one counts, as with most readers.
+    /// The JSON value of `field` after the edits. For a duplicate field the last value wins, as in most parsers.
     pub(crate) fn value(&self, field: &str) -> Option<Bytes> {
         if let Some((_, number)) = self.addition.filter(|(name, _)| *name == field) {
             return Some(Bytes::from(number.to_string()));
@@ -128,13 +128,13 @@ impl Draft {
         Some(self.body.slice(member.value.clone()))
     }
 
-    /// Replaces `field` where it stands, or appends it. `value` must be JSON.
+    /// Replaces `field` in place, or appends it. `value` must be JSON.
     pub(crate) fn set(&mut self, field: &str, value: Bytes) {
         self.change(field, Some(value));
     }
 
-    /// Puts a number into a field that the body is known not to have: where nothing else changes, nothing is looked for. The
-    /// name must be one that JSON has no escapes for.
+    /// Adds a numeric field that the body is known not to have. If this is the only edit, the body is not scanned. The
+    /// name must not need JSON escaping.
     pub(crate) fn add(&mut self, field: &'static str, number: u64) {
         if self.is_changed() {
             self.set(field, Bytes::from(number.to_string()));
@@ -147,7 +147,7 @@ impl Draft {
         self.change(field, None);
     }
 
-    /// Takes on an operator's edits, on top of what was changed before.
+    /// Applies the operator's edits on top of earlier ones.
     pub(crate) fn mutate(&mut self, edits: &BodyEdits) {
         for field in &edits.remove {
             self.remove(field);
@@ -157,7 +157,7 @@ impl Draft {
         }
     }
 
-    /// Whether it will leave as anything else than it came.
+    /// Whether there are any pending edits.
     pub(crate) fn is_changed(&self) -> bool {
         self.addition.is_some() || !self.changes.is_empty()
     }
@@ -176,13 +176,13 @@ impl Draft {
         }
     }
 
-    /// With the one field that is new behind the others.
+    /// Fast path: appends `addition` after the last member, without scanning the body.
     fn appended(&self) -> Option<Segments> {
         let (field, number) = self.addition?;
         let members = self.body.trim_ascii_end().strip_suffix(b"}")?.trim_ascii_end();
         let (members, end) = self.body.split_at(members.len());
         if members.ends_with(b"{") {
-            return None; // No comma belongs there.
+            return None; // An empty object must not get a comma.
         }
         let mut digits = itoa::Buffer::new();
         let new = [&b",\""[..], field.as_bytes(), b"\":", digits.format(number).as_bytes(), end].concat();
@@ -195,7 +195,7 @@ impl Draft {
         self.changes.push((field.to_owned(), value));
     }
 
-    /// It is a change like others from now on.
+    /// Converts the fast-path addition to a regular edit.
     fn settle_addition(&mut self) {
         if let Some((field, number)) = self.addition.take() {
             self.changes.push((field.to_owned(), Some(Bytes::from(number.to_string()))));
@@ -211,13 +211,13 @@ impl Draft {
     }
 }
 
-/// Walks over the members once and cuts the body where something changes.
+/// Applies the edits in one pass over the members, splitting the body at each edit.
 struct Writer<'a> {
     draft: &'a Draft,
     object: &'a scan::Object,
-    /// All before this has been written or cut out.
+    /// Everything before this offset has been written or removed.
     cursor: usize,
-    /// Where the last member that stays ends.
+    /// The end offset of the last retained member.
     kept_end: Option<usize>,
     out: Segments,
 }
@@ -239,7 +239,7 @@ impl<'a> Writer<'a> {
                     self.replace(member.value.clone(), value.clone());
                     self.kept_end = Some(member.value.end);
                 }
-                // Removed, or given again after it was replaced.
+                // A removed field, or a duplicate of a replaced one.
                 Some(_) => self.cut(index),
             }
         }
@@ -261,7 +261,7 @@ impl<'a> Writer<'a> {
         self.cursor = range.end;
     }
 
-    /// Takes a member out with the comma before it, or, where nothing before it stays, the comma after it.
+    /// Removes a member with the preceding comma, or with the following comma if no earlier member is retained.
     fn cut(&mut self, index: usize) {
         let members = &self.object.members;
         let member = &members[index];
@@ -273,7 +273,7 @@ impl<'a> Writer<'a> {
         self.replace(range, Bytes::new());
     }
 
-    /// Puts a new member after the last one that stays.
+    /// Adds a member after the last retained one.
     fn append(&mut self, field: &str, value: Bytes) {
         let end = self.cursor.max(self.kept_end.unwrap_or(self.object.open + 1));
         self.replace(end..end, Bytes::new());
@@ -284,7 +284,7 @@ impl<'a> Writer<'a> {
     }
 }
 
-/// A member's name in JSON, and the colon.
+/// A member name as a JSON string, followed by a colon.
 fn key(field: &str) -> Vec<u8> {
     let mut key = serde_json::to_vec(field).expect("a string always serialises");
     key.push(b':');

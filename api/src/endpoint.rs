@@ -1,9 +1,9 @@
-//! The names of the wire: what a client asked for, which dialect it speaks, and what an upstream speaks.
+//! Identifiers for client endpoints, client dialects and upstream API schemas.
 
-/// The family of wire formats that a client speaks; decides the shape of errors and headers.
+/// The API family that a client uses. It determines the format of errors and headers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Dialect {
-    /// OpenAI's API, by far the most imitated.
+    /// OpenAI's API, which many other servers implement.
     OpenAi,
     /// Anthropic's API.
     Anthropic,
@@ -32,9 +32,9 @@ pub enum Endpoint {
     ImageGenerations,
     /// `POST /v1/responses/input_tokens`
     InputTokens,
-    /// `POST /v1/messages/count_tokens` and below `/anthropic`
+    /// `POST /v1/messages/count_tokens`, also under `/anthropic`
     CountTokens,
-    /// `POST /tokenize`, as vLLM has it
+    /// `POST /tokenize`, as defined by vLLM
     Tokenize,
     /// `POST /cohere/v2/rerank`
     Rerank,
@@ -80,7 +80,7 @@ impl Endpoint {
         Self::SystemOne,
     ];
 
-    /// The path below the version prefix, the same with clients and with providers of that dialect.
+    /// The path after the version prefix. It is the same for clients and for providers of the same dialect.
     pub const fn path(self) -> &'static str {
         match self {
             Self::ChatCompletions => "/chat/completions",
@@ -88,7 +88,7 @@ impl Endpoint {
             Self::Embeddings => "/embeddings",
             Self::Responses => "/responses",
             Self::Messages => "/messages",
-            // What follows the model, which stands in the path.
+            // This suffix follows the model name in the path.
             Self::GenerateContent => ":generateContent",
             Self::ImageGenerations => "/images/generations",
             Self::InputTokens => "/responses/input_tokens",
@@ -106,7 +106,7 @@ impl Endpoint {
         }
     }
 
-    /// The dialect in which this endpoint's answers and errors are written.
+    /// The dialect of this endpoint's responses and errors.
     pub const fn dialect(self) -> Dialect {
         match self {
             Self::ChatCompletions
@@ -151,7 +151,7 @@ impl Endpoint {
         }
     }
 
-    /// Whether the model writes an answer, of which more is more. An image is of one size, and to count costs nothing.
+    /// Whether the response is generated text of variable length. Images have a fixed size, and token counting is free.
     pub const fn has_output(self) -> bool {
         match self {
             Self::ChatCompletions
@@ -176,16 +176,16 @@ impl Endpoint {
         }
     }
 
-    /// Whether tokens are only counted: nothing is spent.
+    /// Whether the endpoint only counts tokens, which costs nothing.
     pub const fn only_counts(self) -> bool {
         matches!(self, Self::InputTokens | Self::CountTokens | Self::Tokenize | Self::CountContents)
     }
 }
 
-/// What an upstream speaks: `AIServiceBackend.spec.schema.name`.
+/// The API of an upstream: `AIServiceBackend.spec.schema.name`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Schema {
-    /// OpenAI and everything that imitates it.
+    /// OpenAI and OpenAI-compatible servers.
     OpenAi,
     /// Azure's OpenAI service: deployments in the path, `api-version` in the query.
     AzureOpenAi,
@@ -195,11 +195,11 @@ pub enum Schema {
     GcpVertexAi,
     /// Anthropic's models at Google's Vertex AI.
     GcpAnthropic,
-    /// Amazon Bedrock's Converse, the same for all of its models.
+    /// Amazon Bedrock's Converse API, which is common to all Bedrock models.
     AwsBedrock,
-    /// Anthropic's models at Amazon Bedrock, in Anthropic's own words.
+    /// Anthropic's models at Amazon Bedrock, in Anthropic's request format.
     AwsAnthropic,
-    /// OpenAI's API as Amazon Bedrock has it.
+    /// Amazon Bedrock's OpenAI-compatible API.
     AwsOpenAi,
     /// Cohere's own API.
     Cohere,
@@ -222,7 +222,7 @@ impl Schema {
         Self::TypeSafe,
     ];
 
-    /// As the resource spells it.
+    /// The name used in the resource.
     pub const fn name(self) -> &'static str {
         match self {
             Self::OpenAi => "OpenAI",

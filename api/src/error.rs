@@ -1,9 +1,7 @@
-//! The ways in which bytes from outside can be wrong, and answers that say no, in each dialect's own shape.
+//! Errors for invalid input, and error responses in each dialect's format.
 //!
-//! A fault is described once, without a dialect; the tables below are the only place where a kind becomes words on
-//! the wire. Their matches have no wildcard arm, so that a new kind has to choose its words.
-
-use std::fmt;
+//! An error is described once, independent of dialect. Only the tables below map an [`ErrorKind`] to strings on the
+//! wire. They have no wildcard arm, so a new kind does not compile until every table handles it.
 
 use bytes::Bytes;
 use http::StatusCode;
@@ -12,93 +10,79 @@ use serde_json::Value;
 
 use crate::endpoint::Dialect;
 
-/// A peer's fault in what it sent: what was expected, what came, and where. Display is fit for the client.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// Invalid data from a client or an upstream. The message is safe to show to the client.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
 pub struct Malformed {
-    /// One sentence: what was expected, what came, and where.
+    /// One sentence that states what was expected, what was received, and where.
     pub message: String,
-    /// The field at fault, as a path (`stream_options.include_usage`), if one is.
+    /// The path of the invalid field, if any, such as `stream_options.include_usage`.
     pub param: Option<String>,
 }
 
 impl Malformed {
-    /// A fault that no single field is to blame for.
+    /// An error that is not specific to one field.
     pub fn new(message: impl Into<String>) -> Self {
         Self { message: message.into(), param: None }
     }
 
-    /// A fault of the field at `path`.
+    /// An error in the field at `path`.
     pub fn at(path: impl Into<String>, message: impl Into<String>) -> Self {
         Self { message: message.into(), param: Some(path.into()) }
     }
 }
 
-impl fmt::Display for Malformed {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.message)
-    }
-}
-
-impl std::error::Error for Malformed {}
-
-/// The target cannot carry this request: 422 with the field's path.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// The request cannot be translated for the target. Results in status 422 with the field's path.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
 pub struct Untranslatable {
-    /// One sentence: what the target cannot carry, and why.
+    /// One sentence that states what the target does not support, and why.
     pub message: String,
-    /// The field that has no place in the target, as a path, if one is to blame.
+    /// The path of the unsupported field, if any.
     pub param: Option<String>,
 }
 
 impl Untranslatable {
-    /// A request that the target cannot carry as a whole.
+    /// The target does not support the request as a whole.
     pub fn new(message: impl Into<String>) -> Self {
         Self { message: message.into(), param: None }
     }
 
-    /// The field at `path` has no place in the target.
+    /// The target does not support the field at `path`.
     pub fn at(path: impl Into<String>, message: impl Into<String>) -> Self {
         Self { message: message.into(), param: Some(path.into()) }
     }
 }
 
-impl fmt::Display for Untranslatable {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.message)
-    }
-}
-
-impl std::error::Error for Untranslatable {}
-
-/// Why an answer says no, as far as clients act on it.
+/// The category of an error, at the level of detail that clients act on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ErrorKind {
-    /// The request is wrong and will stay wrong.
+    /// The request is invalid, and retrying does not help.
     InvalidRequest,
-    /// Who calls could not be established.
+    /// The client could not be authenticated.
     Authentication,
-    /// Who calls is known and may not.
+    /// The client is authenticated but not authorized.
     Permission,
     /// No such model or path.
     NotFound,
     /// The body is over a size limit.
     TooLarge,
-    /// Too much now; later is fine.
+    /// A rate limit was exceeded. The client can retry later.
     RateLimited,
-    /// The budget is used up; waiting a moment does not help.
+    /// The budget is exhausted. An immediate retry does not help.
     QuotaExhausted,
-    /// No capacity at the moment, here or at the provider.
+    /// The gateway or the provider is temporarily out of capacity.
     Overloaded,
-    /// Someone took too long.
+    /// A timeout expired.
     Timeout,
-    /// The provider failed or made no sense.
+    /// The provider failed or sent an invalid response.
     Upstream,
     /// The gateway failed.
     Internal,
 }
 
 impl ErrorKind {
-    /// The status that an error of this kind has when none was sent: inside a stream that began with 200.
+    /// The HTTP status for an error that has none, such as an error event in a stream that began with 200.
     pub fn status(self) -> StatusCode {
         match self {
             Self::InvalidRequest => StatusCode::BAD_REQUEST,
@@ -107,7 +91,7 @@ impl ErrorKind {
             Self::NotFound => StatusCode::NOT_FOUND,
             Self::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
             Self::RateLimited | Self::QuotaExhausted => StatusCode::TOO_MANY_REQUESTS,
-            // Anthropic's own number; the standard has none for it.
+            // Anthropic's status code. HTTP defines none for this case.
             Self::Overloaded => StatusCode::from_u16(529).unwrap_or(StatusCode::SERVICE_UNAVAILABLE),
             Self::Timeout => StatusCode::GATEWAY_TIMEOUT,
             Self::Upstream => StatusCode::BAD_GATEWAY,
@@ -115,7 +99,7 @@ impl ErrorKind {
         }
     }
 
-    /// The kind that a provider's word stands for: Anthropic's `type`, OpenAI's `code` or `type`, or a status in digits.
+    /// Maps Anthropic's `type`, OpenAI's `code` or `type`, or a numeric status to a kind.
     fn of_word(word: &str) -> Option<Self> {
         Some(match word {
             "invalid_request_error" | "context_length_exceeded" | "invalid_prompt" => Self::InvalidRequest,
@@ -127,7 +111,7 @@ impl ErrorKind {
             "insufficient_quota" | "billing_error" => Self::QuotaExhausted,
             "overloaded_error" | "overloaded" | "server_is_overloaded" => Self::Overloaded,
             "timeout_error" => Self::Timeout,
-            // What OpenAI's `ResponseErrorCode` has of images: the client's.
+            // The image errors in OpenAI's `ResponseErrorCode` are client errors.
             "unsupported_image_media_type" | "empty_image_file" | "failed_to_download_image" => {
                 Self::InvalidRequest
             }
@@ -142,7 +126,7 @@ impl ErrorKind {
         })
     }
 
-    /// The kind that an upstream's status code stands for, where its body does not say it better.
+    /// Maps an upstream's HTTP status to a kind, for use when the body is not more specific.
     pub fn of_status(status: StatusCode) -> Self {
         match status.as_u16() {
             401 => Self::Authentication,
@@ -151,7 +135,7 @@ impl ErrorKind {
             404 => Self::NotFound,
             408 | 504 => Self::Timeout,
             413 => Self::TooLarge,
-            // Amazon's word for a model that failed.
+            // Bedrock's status for a model error.
             424 => Self::Upstream,
             429 => Self::RateLimited,
             503 | 529 => Self::Overloaded,
@@ -161,24 +145,25 @@ impl ErrorKind {
     }
 }
 
-/// An answer that says no, before it is put in a dialect.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// An error response, independent of dialect.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{status}: {message}")]
 pub struct ApiError {
-    /// The HTTP status that goes with it.
+    /// The HTTP status.
     pub status: StatusCode,
-    /// Why, as far as clients act on it.
+    /// The category of the error.
     pub kind: ErrorKind,
     /// One sentence for the client.
     pub message: String,
-    /// A machine-readable code in place of the kind's usual one.
+    /// A machine-readable code that overrides the kind's default code.
     pub code: Option<String>,
-    /// The request field at fault, as a path.
+    /// The path of the request field that caused the error.
     pub param: Option<String>,
 }
 
 impl ApiError {
-    /// What an error event inside a stream says, in whatever of the usual shapes: `error`, `response.error`, or the
-    /// event itself holds type, code and message.
+    /// Parses an error event of a stream. The type, code and message can be in `error`, in `response.error`, or at the
+    /// top level.
     pub fn of_event(data: &[u8]) -> Self {
         let event: Value = serde_json::from_slice(data).unwrap_or_default();
         let error = [&event["error"], &event["response"]["error"]].into_iter().find(|error| !error.is_null());
@@ -194,13 +179,13 @@ impl ApiError {
         Self { code, ..Self::of_kind(kind, message.to_owned()) }
     }
 
-    /// An error of which no more is known.
+    /// An error with the kind's default status and code.
     pub(crate) fn of_kind(kind: ErrorKind, message: String) -> Self {
         Self { status: kind.status(), kind, message, code: None, param: None }
     }
 
-    /// The body of this answer as `dialect` writes it. Anthropic's shape carries `request_id` too.
-    #[expect(clippy::missing_panics_doc, reason = "it can't: structs of strings always serialise")]
+    /// Encodes the response body in `dialect`. The Anthropic and Cohere formats include `request_id`.
+    #[expect(clippy::missing_panics_doc, reason = "structs of strings always serialise")]
     pub fn render(&self, dialect: Dialect, request_id: &str) -> Bytes {
         let json = match dialect {
             Dialect::OpenAi => serde_json::to_vec(&OpenAiBody { error: OpenAiError::of(self) }),
@@ -222,14 +207,6 @@ impl ApiError {
     }
 }
 
-impl fmt::Display for ApiError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.status, self.message)
-    }
-}
-
-impl std::error::Error for ApiError {}
-
 #[derive(Serialize)]
 struct CohereBody<'a> {
     id: &'a str,
@@ -241,7 +218,7 @@ struct OpenAiBody<'a> {
     error: OpenAiError<'a>,
 }
 
-/// The members that OpenAI's clients read from an error, in a body and in a stream alike.
+/// The error object that OpenAI clients read, both in response bodies and in streams.
 #[derive(Serialize)]
 pub(crate) struct OpenAiError<'a> {
     message: &'a str,
@@ -287,7 +264,7 @@ struct GoogleError<'a> {
     status: &'static str,
 }
 
-/// Google's name of a status: `google.rpc.Code`.
+/// The `google.rpc.Code` name for a kind.
 const fn google_status(kind: ErrorKind) -> &'static str {
     match kind {
         ErrorKind::InvalidRequest | ErrorKind::TooLarge => "INVALID_ARGUMENT",
@@ -301,7 +278,7 @@ const fn google_status(kind: ErrorKind) -> &'static str {
     }
 }
 
-/// OpenAI's `type` and usual `code`.
+/// OpenAI's `type` and default `code`.
 const fn openai_words(kind: ErrorKind) -> (&'static str, Option<&'static str>) {
     match kind {
         ErrorKind::InvalidRequest | ErrorKind::NotFound => ("invalid_request_error", None),

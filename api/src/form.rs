@@ -1,13 +1,13 @@
-//! Forms with files (`multipart/form-data`, RFC 7578): where their fields stand, and how a few of them are changed without
-//! copying the rest.
+//! Parses `multipart/form-data` bodies (RFC 7578) and edits fields without copying the rest.
 //!
 //! ```text
 //! --b ⏎ name="file" ⏎⏎ … 20 MB … ⏎ --b ⏎ name="model" ⏎⏎ a ⏎ --b--
-//! ──────────── kept as a slice ──── ▶ ───── written anew ──── ▶ ────
+//! ──────────── kept as a slice ──── ▶ ────── rewritten ────── ▶ ────
 //! ```
 //!
-//! What two readers could read differently is refused, as with JSON: a request must not be billed as one model and served
-//! as another. So a form begins with its boundary, ends with its last one, and names each field in one plain way.
+//! As with JSON, input that parsers could interpret differently is refused, so that a request cannot be billed as one
+//! model and served as another. A form must start with its boundary, end with its closing boundary, and name each field
+//! unambiguously.
 
 use std::ops::Range;
 
@@ -20,21 +20,21 @@ mod draft;
 
 pub(crate) use draft::FormDraft;
 
-/// More fields than any endpoint has, with lists of them.
+/// More fields than any endpoint needs, including array fields.
 const MOST_PARTS: usize = 1_000;
-/// What stands before a field's value: its name, a file's name and type.
+/// The max size of a field's headers, which contain its name, file name and content type.
 const MOST_HEAD_BYTES: usize = 16 * 1024;
 /// RFC 2046, section 5.1.1.
 const LONGEST_BOUNDARY: usize = 70;
 
-/// A form as it stands in its body.
+/// The layout of a multipart body.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Form {
-    /// Without the dashes before it.
+    /// The boundary without the leading dashes.
     boundary: String,
-    /// In their order, one right after the other.
+    /// The fields in order. Their ranges are contiguous.
     parts: Vec<Part>,
-    /// Where the last boundary begins.
+    /// The offset of the closing boundary.
     end: usize,
 }
 
@@ -43,7 +43,7 @@ pub struct Form {
 pub(crate) struct Part {
     pub(crate) name: String,
     pub(crate) kind: PartKind,
-    /// With the boundary before it, up to the next one.
+    /// The range from the field's leading boundary to the next boundary.
     whole: Range<usize>,
     pub(crate) value: Range<usize>,
 }
@@ -61,7 +61,7 @@ pub(crate) fn is_form(content_type: &str) -> bool {
 }
 
 impl Form {
-    /// Finds the fields of `body`, which has come whole.
+    /// Locates the fields in a complete body.
     pub(crate) fn read(content_type: &str, body: &[u8]) -> Result<Self, Malformed> {
         let boundary = boundary(content_type)?;
         let delimiter = format!("--{boundary}");
@@ -69,7 +69,7 @@ impl Form {
         let mut start = if body.starts_with(b"\r\n") { 2 } else { 0 };
         if !body[start..].starts_with(delimiter.as_bytes()) {
             let message =
-                format!("the form must begin with the boundary that its content type names: `--{boundary}`");
+                format!("the form must begin with the boundary from its content type: `--{boundary}`");
             return Err(Malformed::new(message));
         }
         let mut parts = Vec::new();
@@ -79,16 +79,16 @@ impl Form {
                 if rest.trim_ascii().is_empty() {
                     return Ok(Self { boundary, parts, end: start });
                 }
-                return Err(Malformed::new("nothing may follow the form's last boundary"));
+                return Err(Malformed::new("the form has data after its closing boundary"));
             }
             if parts.len() == MOST_PARTS {
-                return Err(Malformed::new(format!("the form has over {MOST_PARTS} fields")));
+                return Err(Malformed::new(format!("the form has more than {MOST_PARTS} fields")));
             }
             let (disposition, value) = head(body, after, parts.len() + 1)?;
             let disposition::Disposition { name, kind } = disposition;
             let Some(end) = value_end(body, value, &next)? else {
                 let message = format!(
-                    "the form is cut short in the field `{name}`: expected its last boundary, `--{boundary}--`"
+                    "the form is truncated in field `{name}`: expected the closing boundary `--{boundary}--`"
                 );
                 return Err(Malformed::new(message));
             };
@@ -101,7 +101,7 @@ impl Form {
         &self.parts
     }
 
-    /// The text of the field `name`, which may be there once.
+    /// The text of field `name`. Fails if the field is duplicated, is a file, or is not UTF-8.
     pub(crate) fn text<'a>(&self, body: &'a [u8], name: &'static str) -> Result<Option<&'a str>, Malformed> {
         let mut found = None;
         for part in self.parts.iter().filter(|part| part.name.eq_ignore_ascii_case(name)) {
@@ -115,32 +115,30 @@ impl Form {
         }
         let Some(part) = found else { return Ok(None) };
         if part.kind == PartKind::File {
-            return Err(Malformed::at(name, format!("`{name}` must be a text, not a file")));
+            return Err(Malformed::at(name, format!("`{name}` must be text, not a file")));
         }
         let text = std::str::from_utf8(&body[part.value.clone()]);
         text.map(Some).map_err(|_| Malformed::at(name, format!("`{name}` must be text in UTF-8")))
     }
 }
 
-/// What a field's head says, and where its value begins.
+/// Parses a field's headers. Returns its disposition and the offset of its value.
 fn head(body: &[u8], after: usize, number: usize) -> Result<(disposition::Disposition, usize), Malformed> {
     let padding = body[after..].iter().take_while(|byte| matches!(byte, b' ' | b'\t')).count();
     let head = after + padding;
     let most = body.len().min(head + MOST_HEAD_BYTES);
     if !body[head..].starts_with(b"\r\n") {
         return Err(if body.len() < head + 2 {
-            Malformed::new("the form is cut short after a boundary")
+            Malformed::new("the form is truncated after a boundary")
         } else {
-            Malformed::new(format!(
-                "a boundary of the form must stand in a line of its own, before field {number}"
-            ))
+            Malformed::new(format!("the boundary before form field {number} must be on its own line"))
         });
     }
     let Some(length) = memmem::find(&body[head..most], b"\r\n\r\n") else {
         return Err(if most == body.len() {
-            Malformed::new(format!("the form is cut short in the head of field {number}"))
+            Malformed::new(format!("the form is truncated in the headers of field {number}"))
         } else {
-            Malformed::new(format!("the head of field {number} has over {MOST_HEAD_BYTES} bytes"))
+            Malformed::new(format!("the headers of field {number} exceed {MOST_HEAD_BYTES} bytes"))
         });
     };
     let lines = body.get(head + 2..head + length).unwrap_or_default();
@@ -149,37 +147,35 @@ fn head(body: &[u8], after: usize, number: usize) -> Result<(disposition::Dispos
     Ok((disposition, head + length + 4))
 }
 
-/// Where the value that begins at `from` ends: before the line end that belongs to the next boundary. Some readers take
-/// half a line end for a whole one, and would see a field where others see a part of a file.
+/// Finds the end of the value that starts at `from`, which is the CRLF before the next boundary. A boundary after a
+/// lone CR or LF is refused: some parsers would start a new field there, while others would treat it as file content.
 fn value_end(body: &[u8], from: usize, next: &memmem::Finder<'_>) -> Result<Option<usize>, Malformed> {
     for at in next.find_iter(&body[from..]).map(|at| from + at) {
         if body[from..at].ends_with(b"\r\n") {
             return Ok(Some(at - 2));
         }
         if matches!(body[at - 1], b'\r' | b'\n') {
-            return Err(Malformed::new(
-                "a boundary of the form must follow a whole line end (CR and LF) of its own",
-            ));
+            return Err(Malformed::new("each boundary of the form must be preceded by its own CRLF"));
         }
     }
     Ok(None)
 }
 
-/// The boundary that the content type names.
+/// Extracts the boundary from the content type.
 fn boundary(content_type: &str) -> Result<String, Malformed> {
     let expected = |what: &str| {
-        Malformed::new(format!("the content type must be `multipart/form-data; boundary=…`, {what}"))
+        Malformed::new(format!("the content type must be `multipart/form-data; boundary=…`: {what}"))
     };
-    let (_, parameters) = content_type.split_once(';').ok_or_else(|| expected("with the boundary"))?;
+    let (_, parameters) = content_type.split_once(';').ok_or_else(|| expected("the boundary is missing"))?;
     let parameters = disposition::parameters(parameters).map_err(|fault| expected(&fault))?;
     let mut named = parameters.into_iter().filter(|(name, _)| name == "boundary").map(|(_, value)| value);
     match (named.next(), named.next()) {
         (Some(boundary), None) if boundary.is_empty() || boundary.len() > LONGEST_BOUNDARY => {
-            Err(expected("where the boundary has 1 to 70 characters"))
+            Err(expected("the boundary must have 1 to 70 characters"))
         }
         (Some(boundary), None) => Ok(boundary),
-        (None, _) => Err(expected("with the boundary")),
-        (Some(_), Some(_)) => Err(expected("with one boundary, not two")),
+        (None, _) => Err(expected("the boundary is missing")),
+        (Some(_), Some(_)) => Err(expected("the boundary is given twice")),
     }
 }
 

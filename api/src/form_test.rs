@@ -65,20 +65,20 @@ fn what_can_be_read_in_two_ways_is_refused() {
         ("multipart/form-data",                   USUAL.to_owned(),                                  "boundary"),
         ("multipart/form-data; boundary=",        USUAL.to_owned(),                                  "1 to 70 characters"),
         ("multipart/form-data; boundary=\"b",     USUAL.to_owned(),                                  "closing quote"),
-        ("multipart/form-data; boundary=b; boundary=c", USUAL.to_owned(),                            "not two"),
+        ("multipart/form-data; boundary=b; boundary=c", USUAL.to_owned(),                            "given twice"),
         ("multipart/form-data; boundary=c",       USUAL.to_owned(),                                  "begin with the boundary"),
         (TYPE,                                    format!("prose\n{USUAL}"),                         "begin with the boundary"),
-        (TYPE,                                    format!("{USUAL}--b\n"),                           "nothing may follow"),
-        (TYPE,                                    USUAL.replace("--b\n", "--b x\n"),                 "line of its own"),
+        (TYPE,                                    format!("{USUAL}--b\n"),                           "after its closing boundary"),
+        (TYPE,                                    USUAL.replace("--b\n", "--b x\n"),                 "on its own line"),
         (TYPE,                                    disposition(""),                                   "expected a `name`"),
         (TYPE,                                    disposition("; name=model; name=n"),               "not two"),
         (TYPE,                                    disposition("; name*=utf-8''model"),               "not `name*`"),
         (TYPE,                                    disposition(r#"; name="mo\del""#),                 "backslashes"),
         (TYPE,                                    disposition(r#"; name="x"y"#),                     "expected `;`"),
         (TYPE,                                    disposition("; name=x\nContent-Disposition: form-data; name=y"), "not two"),
-        (TYPE,                                    disposition(";\n name=x"),                         "line of its own"),
-        (TYPE,                                    field("Content-Disposition: attachment; name=x"),  "form-data, not `attachment`"),
-        (TYPE,                                    field("Content-Type: text/plain"),                 "which names it"),
+        (TYPE,                                    disposition(";\n name=x"),                         "on its own line"),
+        (TYPE,                                    field("Content-Disposition: attachment; name=x"),  "form-data`, not `attachment`"),
+        (TYPE,                                    field("Content-Type: text/plain"),                 "with the field's name"),
         (TYPE,                                    "--b--".to_owned(),                                ""),
     ];
     for (content_type, text, message) in rows {
@@ -95,7 +95,7 @@ fn what_can_be_read_in_two_ways_is_refused() {
     let text = String::from_utf8(hidden)
         .unwrap()
         .replace("-- --c", "\n--b\nContent-Disposition: form-data; name=model");
-    assert!(Form::read(TYPE, text.as_bytes()).unwrap_err().message.contains("whole line end"));
+    assert!(Form::read(TYPE, text.as_bytes()).unwrap_err().message.contains("its own CRLF"));
 }
 
 #[test]

@@ -1,15 +1,15 @@
-//! One request's exchange with one upstream, without a socket: what to send, and how to read what comes back.
+//! Prepares upstream requests and processes upstream responses, without any I/O.
 //!
 //! ```text
 //! client body ─ prepare ─▶ UpstreamRequest ─(node sends)─▶ upstream
-//! client      ◀─ Reply::feed / finish / fail ◀─(node reads)─┘      Reply::seen: usage, model, progress
+//! client      ◀─ ResponseProcessor ◀────────(node reads)───┘      ResponseStats: usage, model, progress
 //! ```
 //!
-//! When client and upstream speak the same dialect, bytes pass untouched but for the fields that must change.
-//! Otherwise a request is read into the canonical model and written in the other dialect, and so is its answer.
+//! If the client and the upstream use the same dialect, only the fields that must change are edited. Otherwise the
+//! request and the response are translated through the canonical model.
 //!
-//! Read `endpoint`, `peek` and `exchange` first; `providers` says who speaks what, `dialects` how it is translated,
-//! `passthrough` how an answer is metered that needs no translation.
+//! Start with `endpoint`, `peek` and `exchange`. `providers` describes each upstream API, `dialects` translates between
+//! formats, and `passthrough` meters responses that need no translation.
 
 pub mod bound;
 pub mod canonical;

@@ -1,12 +1,11 @@
-//! How much a model writes and reads at most, by its name: what a budget has to expect of a request that names no bound.
+//! Output limits and context windows by model name. Budgets use them for requests that set no output cap.
 //!
-//! OpenAI's figures are those of its pages on models (developers.openai.com/api/docs/models), Anthropic's of "Models overview"
-//! (platform.claude.com/docs/en/about-claude/models), Google's of ai.google.dev/gemini-api/docs/models, all read in December
-//! 2026. A name that stands in no row is taken for one of the newest.
+//! Sources, as of December 2026: developers.openai.com/api/docs/models, platform.claude.com/docs/en/about-claude/models
+//! and ai.google.dev/gemini-api/docs/models. An unknown model is assumed to have the limits of the newest models.
 
 use crate::endpoint::Endpoint;
 
-/// Tokens.
+/// A model's limits in tokens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Limits {
     writes: u64,
@@ -15,13 +14,13 @@ struct Limits {
 
 const UNKNOWN: Limits = Limits { writes: 131_072, reads: 1_048_576 };
 
-/// What a completion writes where its request says no length (`max_tokens` in OpenAI's API description).
+/// The default `max_tokens` of legacy completions, according to OpenAI's API description.
 const COMPLETION_DEFAULT: u64 = 16;
 
-/// By how names begin; the first that fits.
+/// Limits by model name prefix. The first match applies.
 #[rustfmt::skip]
 const MODELS: [(&str, u64, u64); 37] = [
-    // name             writes   reads
+    // prefix           output   context
     ("gpt-3.5",          4_096,     16_385),
     ("gpt-4-32k",       32_768,     32_768),
     ("gpt-4-turbo",      4_096,    128_000),
@@ -49,7 +48,7 @@ const MODELS: [(&str, u64, u64); 37] = [
     ("claude-haiku-4",  64_000,    200_000),
     ("claude-opus-4-5", 64_000,    200_000),
     ("claude-opus-4-1", 32_000,    200_000),
-    ("claude-opus-4-2", 32_000,    200_000), // Followed by its date, as is the next.
+    ("claude-opus-4-2", 32_000,    200_000), // The 2 is the start of a date.
     ("claude-opus-4-0", 32_000,    200_000),
     ("claude-sonnet-4-5", 64_000, 1_000_000),
     ("claude-sonnet-4-2", 64_000, 1_000_000),
@@ -62,24 +61,24 @@ const MODELS: [(&str, u64, u64); 37] = [
 ];
 
 fn of(model: &str) -> Limits {
-    // Clouds write the maker and the region before the name: `us.anthropic.claude-…`, `openai/gpt-…`.
+    // Cloud providers prefix the name with a region or vendor: `us.anthropic.claude-…`, `openai/gpt-…`.
     let name = model.rsplit(['/', '.', ':']).find(|part| part.starts_with("claude-")).unwrap_or(model);
     let name = name.rsplit('/').next().unwrap_or(name);
     let known = MODELS.iter().find(|(start, _, _)| name.starts_with(start));
     known.map_or(UNKNOWN, |(_, writes, reads)| Limits { writes: *writes, reads: *reads })
 }
 
-/// The longest answer that `model` gives to a request that names no bound.
+/// The max output tokens of `model` for a request that sets no cap.
 pub fn longest_answer(endpoint: Endpoint, model: &str) -> u64 {
     if endpoint == Endpoint::Completions { COMPLETION_DEFAULT } else { of(model).writes }
 }
 
-/// The most that a client's own bound can mean.
+/// The max output tokens of `model`, regardless of the client's cap.
 pub fn most_written(model: &str) -> u64 {
     of(model).writes
 }
 
-/// Whether `model` may write for long before anything of it is shown: tokens of thought that only its bill tells.
+/// Whether `model` can generate many reasoning tokens that are not streamed and appear only in the final usage.
 pub fn thinks_in_silence(model: &str) -> bool {
     const SILENT: [&str; 5] = ["o1", "o3", "o4", "gpt-5", "gemini-"];
     const SPEAKING: [&str; 3] = ["gpt-5-chat", "gemini-1", "gemini-2.0"];
@@ -88,7 +87,7 @@ pub fn thinks_in_silence(model: &str) -> bool {
     is_of(&SILENT) && !is_of(&SPEAKING)
 }
 
-/// The longest input that `model` reads.
+/// The context window of `model`, in tokens.
 pub fn context(model: &str) -> u64 {
     of(model).reads
 }

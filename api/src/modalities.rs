@@ -1,10 +1,11 @@
-//! Tokens of sound and of images in an answer's usage, which cost what text does not. Read from the upstream's own words, whatever
-//! the client speaks; an answer without any costs a look for a word or two.
+//! Reads audio and image token counts from a response's usage, because they are priced differently from text. The
+//! upstream's format is parsed, regardless of the client's dialect. Without such tokens, the cost is one or two
+//! substring searches.
 //!
-//! | | where they are |
+//! | Provider | Location |
 //! | --- | --- |
-//! | OpenAI | `audio_tokens`, `image_tokens` in the details of input and output, whatever the endpoint calls these |
-//! | Gemini | `promptTokensDetails` and its like, a list by `modality` |
+//! | OpenAI | `audio_tokens` and `image_tokens` in the input and output details, whose names vary by endpoint |
+//! | Gemini | `promptTokensDetails` and similar arrays, by `modality` |
 
 use std::sync::LazyLock;
 
@@ -15,32 +16,32 @@ use crate::borrowed::{Count, Text};
 use crate::seen::Seen;
 use crate::wire::Wire;
 
-/// By what is heard or seen.
+/// Token usage by modality.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Modalities {
-    /// Sound.
+    /// Audio tokens.
     pub audio: Tokens,
-    /// Images, and what is read as such: films and documents.
+    /// Image tokens, including video and documents, which are processed as images.
     pub images: Tokens,
 }
 
-/// Parts of an answer's usage.
+/// The tokens of one modality. They are included in the response's total usage.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tokens {
-    /// Of the input.
+    /// Input tokens.
     pub input: u64,
-    /// The part of `input` that a cache served.
+    /// The part of `input` that was read from a cache.
     pub cached_input: u64,
-    /// Of the output.
+    /// Output tokens.
     pub output: u64,
 }
 
-/// No text can hold these: their quotes would be escaped.
+/// These patterns cannot match inside a JSON string, where the quotes would be escaped.
 static OPENAIS: LazyLock<[Finder<'_>; 2]> =
     LazyLock::new(|| [Finder::new("\"audio_tokens\""), Finder::new("\"image_tokens\"")]);
 static GEMINIS: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new("\"modality\""));
 
-/// Takes note of an event's data, or of a whole answer, of the format `wire`.
+/// Records the modality counts in an event or complete response in format `wire`.
 pub(crate) fn note(wire: Wire, data: &[u8], seen: &mut Seen) {
     let found = if wire == Wire::GenerateContent {
         GEMINIS
@@ -55,12 +56,12 @@ pub(crate) fn note(wire: Wire, data: &[u8], seen: &mut Seen) {
     seen.modalities = found.unwrap_or(seen.modalities);
 }
 
-/// The same of OpenAI's `usage` alone.
+/// Parses the modality counts in an OpenAI `usage` object.
 pub(crate) fn of_usage(usage: &[u8]) -> Modalities {
     serde_json::from_slice::<OpenAis>(usage).map(Modalities::from).unwrap_or_default()
 }
 
-/// Whether the count after one of these names is more than nothing: OpenAI always has them.
+/// Whether any `name` key has a nonzero count. OpenAI sends these keys even if they are zero.
 fn has_some(data: &[u8], name: &Finder<'_>) -> bool {
     name.find_iter(data).any(|at| {
         let value = data[at + name.needle().len()..].iter().find(|byte| !b": \t\r\n".contains(byte));
@@ -86,7 +87,8 @@ struct Answer {
     usage: OpenAis,
 }
 
-/// Chats say `prompt` and `completion`, transcripts `input_token_details`, all others `input_tokens_details`.
+/// Chat uses the `prompt_` and `completion_` prefixes, transcription uses `input_token_details`, and other endpoints
+/// use `input_tokens_details`.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct OpenAis {

@@ -1,28 +1,29 @@
-//! The list of models, as each dialect's clients ask for it. It is answered from configuration, never by an upstream.
+//! Model list responses in each dialect. They are built from the configuration, never fetched from an upstream.
 
 use bytes::Bytes;
 use http::StatusCode;
+use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use crate::endpoint::Dialect;
 use crate::error::{ApiError, ErrorKind};
 
-/// A model that clients may name.
+/// A model that clients can request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListedModel {
-    /// What to put in `model`.
+    /// The value for a request's `model` field.
     pub id: String,
-    /// Who is said to own it.
+    /// The owner to report.
     pub owned_by: String,
-    /// Since when, in unix seconds.
+    /// The creation time in Unix seconds.
     pub created_at_s: u64,
 }
 
-/// OpenAI's `GET /v1/models`, Anthropic's (paginated: `limit`, `before_id`, `after_id` from the query string), or Gemini's
-/// `GET /v1beta/models`, whole.
+/// Builds the response to `GET /v1/models` or Gemini's `GET /v1beta/models`. Only Anthropic's list is paginated, by
+/// `limit`, `before_id` and `after_id` in `query`.
 pub fn list(dialect: Dialect, models: &[ListedModel], query: &str) -> Result<Bytes, ApiError> {
     let answer = match dialect {
-        // Nobody asks for models in Cohere's words here.
+        // The gateway serves no model list in Cohere's format.
         Dialect::OpenAi | Dialect::Cohere => {
             json!({"object": "list", "data": models.iter().map(openai).collect::<Vec<_>>()})
         }
@@ -40,7 +41,7 @@ pub fn list(dialect: Dialect, models: &[ListedModel], query: &str) -> Result<Byt
     Ok(Bytes::from(answer.to_string()))
 }
 
-/// `GET /v1/models/{id}`; None is for the caller to answer with 404.
+/// Builds the response to `GET /v1/models/{id}`. On `None`, the caller responds with 404.
 pub fn one(dialect: Dialect, models: &[ListedModel], id: &str) -> Option<Bytes> {
     let model = models.iter().find(|model| model.id == id)?;
     let answer = match dialect {
@@ -72,7 +73,7 @@ fn gemini(model: &ListedModel) -> Value {
     })
 }
 
-/// Which part of the list is asked for.
+/// Pagination parameters.
 struct PageQuery {
     limit: usize,
     from: From,
@@ -86,7 +87,7 @@ enum From {
 
 struct Page<'a> {
     models: &'a [ListedModel],
-    /// There are more in the direction that was asked for.
+    /// More models exist in the requested direction.
     has_more: bool,
 }
 
@@ -103,7 +104,7 @@ impl PageQuery {
                 ("after_id", From::Start) => read.from = From::After(value.into_owned()),
                 ("before_id", From::Start) => read.from = From::Before(value.into_owned()),
                 ("after_id" | "before_id", From::After(_) | From::Before(_)) => {
-                    return Err(refused(&name, "`after_id` and `before_id` exclude each other".to_owned()));
+                    return Err(refused(&name, "set only one of `after_id` and `before_id`".to_owned()));
                 }
                 _ => {}
             }
@@ -130,7 +131,7 @@ impl PageQuery {
 fn limit(value: &str) -> Result<usize, ApiError> {
     value.parse().ok().filter(|limit| PageQuery::LIMITS.contains(limit)).ok_or_else(|| {
         let (low, high) = PageQuery::LIMITS.into_inner();
-        refused("limit", format!("`limit` must be a whole number from {low} to {high}, not `{value}`"))
+        refused("limit", format!("`limit` must be an integer from {low} to {high}, not `{value}`"))
     })
 }
 
@@ -144,23 +145,10 @@ fn refused(param: &str, message: String) -> ApiError {
     }
 }
 
-/// Unix seconds as RFC 3339 in UTC. The date is Howard Hinnant's "civil from days": years begin in March, so that the
-/// leap day is the last of its year, and repeat in eras of 400 years.
+/// Formats Unix seconds as RFC 3339 in UTC, saturating at the end of year 9999.
 fn rfc3339(unix_s: u64) -> String {
-    const DAY_S: u64 = 24 * 60 * 60;
-    const ERA_DAYS: u64 = 146_097;
-    /// From 0000-03-01 to 1970-01-01.
-    const EPOCH_DAYS: u64 = 719_468;
-
-    let (days, second) = (unix_s / DAY_S + EPOCH_DAYS, unix_s % DAY_S);
-    let (era, day_of_era) = (days / ERA_DAYS, days % ERA_DAYS);
-    let year_of_era = (day_of_era - day_of_era / 1_460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let month_from_march = (5 * day_of_year + 2) / 153;
-    let day = day_of_year - (153 * month_from_march + 2) / 5 + 1;
-    let month = if month_from_march < 10 { month_from_march + 3 } else { month_from_march - 9 };
-    let year = era * 400 + year_of_era + u64::from(month <= 2);
-    format!("{year:04}-{month:02}-{day:02}T{:02}:{:02}:{:02}Z", second / 3600, second / 60 % 60, second % 60)
+    let time = i64::try_from(unix_s).ok().and_then(|seconds| Timestamp::from_second(seconds).ok());
+    format!("{:.0}", time.unwrap_or(Timestamp::MAX))
 }
 
 #[cfg(test)]

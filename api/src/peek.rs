@@ -1,9 +1,9 @@
-//! What the gateway must know of a request body before it can route and admit it.
+//! Extracts the request fields that routing and admission need.
 //!
-//! The whole body is checked to be JSON here, so that no later step meets a broken one, but nothing is built from it:
-//! the fields that matter are looked at in place and the rest is skipped. What two readers could read differently is
-//! refused, since a request must not be billed as one model and served as another: a field given twice, or once more
-//! in other letter case (some servers match names without regard to case).
+//! The whole body is validated as JSON here, so later steps never see invalid JSON. Only the relevant fields are
+//! parsed, in place. Input that parsers could interpret differently is refused, so that a request cannot be billed as
+//! one model and served as another. This covers duplicate fields and fields that differ only in letter case, which some
+//! servers ignore.
 
 mod end_user;
 pub(crate) mod gemini;
@@ -21,50 +21,49 @@ use crate::error::Malformed;
 use crate::form::{self, Form};
 use crate::terms::{Terms, Word};
 
-/// What the gateway must know of a body before it can route and admit it. One pass, nothing else is kept.
+/// The request fields that routing and admission need, read in one pass.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[expect(clippy::struct_excessive_bools, reason = "answers to separate questions, not one state")]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub struct Peek {
-    /// The model that the client asks for; never empty. Where a prompt names it that OpenAI keeps: that prompt's id.
+    /// The requested model, never empty. If the request has only a prompt stored at OpenAI, this is the prompt's ID.
     pub model: String,
-    /// The client wants events, not one body.
+    /// The client requests a streamed response.
     pub stream: bool,
-    /// The client's own bound on output tokens (`max_tokens`, `max_completion_tokens` (the larger wins),
-    /// `max_output_tokens`).
+    /// The client's output token cap: `max_output_tokens`, or the larger of `max_tokens` and `max_completion_tokens`.
     pub output_cap: Option<u64>,
-    /// A field for that bound stands in the body, if only with `null`.
+    /// The body has an output cap field, even if its value is `null`.
     pub names_output_cap: bool,
-    /// The bound of a chat stands in `max_completion_tokens` alone, which some pass over.
+    /// A chat request sets its cap only in `max_completion_tokens`, which some servers ignore.
     pub caps_in_newer_word: bool,
-    /// The provider is to answer at once and to work on (`background`, of the Responses API).
+    /// The Responses API's `background`: the provider responds immediately and continues to generate.
     pub background: bool,
     /// `stream_options.include_usage` was true: the client wants to see the usage chunk.
     pub asks_usage: bool,
-    /// The client wants its events as one JSON list, as Google has it.
+    /// The client wants the stream as one JSON array, in Google's format.
     pub as_list: bool,
-    /// What the client asks to be billed by beside the model.
+    /// The requested billing terms, such as the service tier.
     pub terms: Terms,
-    /// Where the end user is named; [`Peek::end_user`] reads it.
+    /// The byte range of the end-user field, which [`Peek::end_user`] reads.
     pub end_user: Option<Range<usize>>,
-    /// Where the fields stand, if the body is a form.
+    /// The layout of the body, if it is a multipart form.
     pub form: Option<Form>,
 }
 
-/// What a path says of a request whose body does not.
+/// Request parameters that come from the URL path instead of the body.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Named {
-    /// The model that the client asks for.
+    /// The requested model.
     pub model: String,
-    /// The client wants events.
+    /// The client requests a streamed response.
     pub stream: bool,
 }
 
-/// The same for a Gemini client's body, of which the path says the rest.
+/// Like [`peek`], for a Gemini request, whose model and stream flag are in the path.
 pub fn peek_named(named: &Named, body: &[u8]) -> Result<Peek, Malformed> {
     gemini::peek(named, utf8(body)?)
 }
 
-/// The same for a body of any content type: forms, where the endpoint takes them.
+/// Like [`peek`], but also accepts a multipart form if the endpoint supports one.
 pub fn peek_sent(endpoint: Endpoint, content_type: &str, body: &[u8]) -> Result<Peek, Malformed> {
     let only_forms =
         matches!(endpoint, Endpoint::Transcriptions | Endpoint::Translations | Endpoint::ImageVariations);
@@ -85,7 +84,7 @@ fn peek_form(endpoint: Endpoint, form: Form, body: &[u8]) -> Result<Peek, Malfor
         None => {
             return Err(Malformed::at(
                 "model",
-                "`model` is required: a field of the form with the name of a model",
+                "`model` is required: add a form field with the name of a model",
             ));
         }
     };
@@ -101,8 +100,7 @@ fn peek_form(endpoint: Endpoint, form: Form, body: &[u8]) -> Result<Peek, Malfor
     Ok(Peek { model, stream, form: Some(form), ..Peek::default() })
 }
 
-/// Validates that `body` is one JSON object, whole, and picks the fields. Duplicate top-level keys that matter are
-/// refused.
+/// Validates that `body` is one complete JSON object and extracts the fields. Duplicates of these fields are refused.
 pub fn peek(endpoint: Endpoint, body: &[u8]) -> Result<Peek, Malformed> {
     let text = utf8(body)?;
     let fields: Fields<'_> = serde_json::from_str(text).map_err(|error| {
@@ -121,7 +119,7 @@ pub fn peek(endpoint: Endpoint, body: &[u8]) -> Result<Peek, Malformed> {
     let (mut output_cap, mut names_output_cap) = (None, false);
     for field in output_cap_fields(endpoint) {
         names_output_cap |= fields.value(field).is_some();
-        output_cap = output_cap.max(fields.read(field, "a whole number that is not negative")?);
+        output_cap = output_cap.max(fields.read(field, "a non-negative integer")?);
     }
     let caps_in_newer_word = endpoint == Endpoint::ChatCompletions
         && output_cap.is_some()
@@ -151,7 +149,7 @@ pub fn peek(endpoint: Endpoint, body: &[u8]) -> Result<Peek, Malformed> {
     })
 }
 
-/// The id of a prompt that OpenAI keeps: with one, a request need not name a model.
+/// The ID of a prompt stored at OpenAI. A request that has one does not need a model.
 fn stored_prompt(endpoint: Endpoint, body: &str) -> Option<String> {
     #[derive(Deserialize)]
     struct Asked {
@@ -166,7 +164,7 @@ fn stored_prompt(endpoint: Endpoint, body: &str) -> Option<String> {
     Some(asked.prompt.id).filter(|id| !id.is_empty())
 }
 
-/// Whether `stream` asks for events; elsewhere it is nobody's field.
+/// Whether the endpoint supports the `stream` field. Other endpoints ignore it.
 const fn streams(endpoint: Endpoint) -> bool {
     match endpoint {
         Endpoint::ChatCompletions
@@ -191,13 +189,13 @@ const fn streams(endpoint: Endpoint) -> bool {
     }
 }
 
-/// The fields in which a body of `endpoint` bounds its answer, the preferred one first.
+/// The output cap fields of `endpoint`, with the preferred field first.
 pub(crate) const fn output_cap_fields(endpoint: Endpoint) -> &'static [&'static str] {
     match endpoint {
         Endpoint::ChatCompletions => &["max_completion_tokens", "max_tokens"],
         Endpoint::Completions | Endpoint::Messages | Endpoint::CohereChat => &["max_tokens"],
         Endpoint::Responses => &["max_output_tokens"],
-        // A Gemini client's stands deeper: see `gemini`.
+        // Gemini's cap is nested: see `gemini`.
         Endpoint::Embeddings
         | Endpoint::GenerateContent
         | Endpoint::ImageGenerations
@@ -239,11 +237,11 @@ const FIELDS: [&str; 14] = [
     "metadata",
 ];
 
-/// The values of `FIELDS` as they stand in the body.
+/// The raw values of `FIELDS`.
 #[derive(Default)]
 struct Fields<'a> {
     values: [Option<&'a RawValue>; FIELDS.len()],
-    /// The first field that could be read in two ways, and what is wrong with it.
+    /// The first ambiguous field and its error message.
     ambiguous: Option<(&'static str, String)>,
 }
 
@@ -288,7 +286,7 @@ impl<'a> Fields<'a> {
         }
     }
 
-    /// A provider refuses what is no word of its own.
+    /// Values are not validated here, because the provider rejects unknown ones.
     fn terms(&self, endpoint: Endpoint) -> Terms {
         let word = |field| {
             let value: Option<Word> =
@@ -301,7 +299,7 @@ impl<'a> Fields<'a> {
         Terms { tier: word("service_tier"), ..Terms::default() }
     }
 
-    /// The value of `field` as it is written.
+    /// The raw value of `field`.
     fn value(&self, field: &str) -> Option<&'a RawValue> {
         FIELDS.iter().position(|known| *known == field).and_then(|index| self.values[index])
     }
@@ -357,7 +355,7 @@ impl<'de> Visitor<'de> for FieldsVisitor {
     }
 }
 
-/// The beginning of `text`, short enough for a message.
+/// Truncates `text` for use in an error message.
 fn excerpt(text: &str) -> String {
     const CHARS: usize = 40;
     match text.char_indices().nth(CHARS) {

@@ -63,7 +63,7 @@ fn refuses_with_the_place_and_the_field() {
         (ChatCompletions, br#"{"model":"m","\u006dodel":"n"}"#,                    Some("model"),           "given twice"),
         (ChatCompletions, br#"{"model":"m","Model":"n"}"#,                         Some("model"),           "letter case"),
         (ChatCompletions, br#"{"model":"m","stream":"yes"}"#,                      Some("stream"),          r#"a boolean, not `"yes"`"#),
-        (Messages,        br#"{"model":"m","max_tokens":-1}"#,                     Some("max_tokens"),      "not negative, not `-1`"),
+        (Messages,        br#"{"model":"m","max_tokens":-1}"#,                     Some("max_tokens"),      "non-negative integer, not `-1`"),
         (Completions,     br#"{"model":"m","stream_options":{"include_usage":1}}"#,Some("stream_options"),  "`include_usage` is a boolean"),
         (ChatCompletions, br#"{"model":"m","stream_options":{"include_usage":false,"include_usage":true}}"#, Some("stream_options"), "given once"),
     ];

@@ -1,27 +1,27 @@
-//! Finds where the members of a JSON object stand. The text has been validated before; on anything else the scan gives
-//! up, and never panics.
+//! Locates the members of a JSON object. The text should already be validated. On invalid JSON the scan stops, and
+//! never panics.
 
 use std::ops::Range;
 
 use memchr::memchr2;
 
-/// Where an object's parts stand in its text.
+/// The byte offsets of an object's parts.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Object {
-    /// The opening brace.
+    /// The offset of the opening brace.
     pub(crate) open: usize,
-    /// In the order of the text; a name may come twice.
+    /// The members in source order. Names may repeat.
     pub(crate) members: Vec<Member>,
 }
 
-/// One member: its name with the quotes, and its value without space around.
+/// The byte ranges of a member's name, including quotes, and of its value, excluding whitespace.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Member {
     pub(crate) key: Range<usize>,
     pub(crate) value: Range<usize>,
 }
 
-/// The members of the object that `text` is; None if it is not one.
+/// Scans `text` as an object. Returns `None` if it is not one.
 pub(crate) fn object(text: &[u8]) -> Option<Object> {
     let open = skip_space(text, 0);
     let mut at = skip_space(text, after(text, open, b'{')?);
@@ -44,7 +44,7 @@ pub(crate) fn object(text: &[u8]) -> Option<Object> {
     }
 }
 
-/// Whether a member's name, as it stands in the text with its quotes, is `field`.
+/// Whether `key`, a raw JSON string with its quotes, equals `field`.
 pub(crate) fn key_is(key: &[u8], field: &str) -> bool {
     if key.contains(&b'\\') {
         return serde_json::from_slice::<String>(key).is_ok_and(|name| name == field);
@@ -72,7 +72,7 @@ pub(crate) fn value_end(text: &[u8], start: usize) -> Option<usize> {
     }
 }
 
-/// Just past the string whose opening quote is at `start`.
+/// The offset after the string whose opening quote is at `start`.
 pub(crate) fn string_end(text: &[u8], start: usize) -> Option<usize> {
     let mut at = after(text, start, b'"')?;
     loop {
@@ -84,7 +84,7 @@ pub(crate) fn string_end(text: &[u8], start: usize) -> Option<usize> {
     }
 }
 
-/// Just past the list or object that opens at `start`. Kinds of brackets need not be told apart in valid JSON.
+/// The offset after the array or object at `start`. In valid JSON, bracket types need not be distinguished.
 fn nested_end(text: &[u8], start: usize) -> Option<usize> {
     let mut depth = 0_usize;
     let mut at = start;

@@ -1,14 +1,14 @@
-//! Searches that the provider made for an answer, which it bills apart from tokens. Read from the upstream's own words, whatever
-//! the client speaks; an answer without any costs a look for one word.
+//! Counts the searches that a provider ran for a response, which are billed separately from tokens. The upstream's
+//! format is parsed, regardless of the client's dialect. Without searches, the cost is one substring search.
 //!
-//! | | where they are | which are billed |
+//! | Provider | Location | Billed |
 //! | --- | --- | --- |
-//! | Anthropic | `usage.server_tool_use.web_search_requests`, the sum so far | those; pages that it fetches cost tokens alone |
-//! | OpenAI's Responses API | output items `web_search_call` and `file_search_call` | of the first those whose action is `search`, not pages that are opened |
-//! | OpenAI's search models in chats | nowhere | one, since they search for each answer |
-//! | Gemini | `groundingMetadata.webSearchQueries` | each query once; up to Gemini 2.5 one for the whole request |
+//! | Anthropic | `usage.server_tool_use.web_search_requests`, cumulative | all; fetched pages cost only tokens |
+//! | OpenAI Responses | `web_search_call` and `file_search_call` items | all file searches; web calls with action `search` |
+//! | OpenAI chat search models | not reported | one per response, because they always search |
+//! | Gemini | `groundingMetadata.webSearchQueries` | each distinct query; one per request up to Gemini 2.5 |
 //!
-//! The rules are the providers' own: <https://platform.claude.com/docs/en/agents-and-tools/tool-use/web-search-tool>,
+//! Sources: <https://platform.claude.com/docs/en/agents-and-tools/tool-use/web-search-tool>,
 //! <https://developers.openai.com/api/docs/guides/tools-web-search>, <https://ai.google.dev/gemini-api/docs/google-search>.
 
 use std::collections::BTreeSet;
@@ -23,30 +23,30 @@ use crate::dialects::gemini;
 use crate::seen::Seen;
 use crate::wire::Wire;
 
-/// How many, by where is searched.
+/// Search counts by source.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Searches {
-    /// In the web.
+    /// Web searches.
     pub web: u64,
-    /// In files that the provider keeps.
+    /// Searches in files stored at the provider.
     pub files: u64,
 }
 
-/// What was searched for so far.
+/// The searches of a response so far.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Searched {
-    /// What is billed.
+    /// The billable searches.
     pub billed: Searches,
-    /// Gemini's, which it may repeat from chunk to chunk.
+    /// Gemini's distinct queries, which it may repeat in later chunks.
     queries: BTreeSet<String>,
 }
 
-/// No text can hold these: its quotes would be escaped.
+/// These patterns cannot match inside a JSON string, where the quotes would be escaped.
 static REQUESTS: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new("\"web_search_requests\""));
 static CALLS: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new("_search_call\""));
 static QUERIES: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new("\"webSearchQueries\""));
 
-/// Takes note of an event's data, or of a whole answer, of the format `wire`.
+/// Records the searches in an event or complete response in format `wire`.
 pub(crate) fn note(wire: Wire, data: &[u8], seen: &mut Seen) {
     if wire == Wire::Messages && REQUESTS.find(data).is_some() {
         read(data, |step: Message| step.note(seen));
@@ -57,13 +57,13 @@ pub(crate) fn note(wire: Wire, data: &[u8], seen: &mut Seen) {
     }
 }
 
-/// Whether this model of OpenAI's searches for each answer, and never says so.
+/// Whether this is an OpenAI model that searches for every response without reporting it.
 pub fn always(model: &str) -> bool {
     model.starts_with("gpt-") && (model.contains("-search-api") || model.contains("-search-preview"))
 }
 
 impl Searches {
-    /// The same as this model is billed for them.
+    /// Applies the billing rules of `model` to these counts.
     #[must_use]
     pub fn billed_by(self, model: &str) -> Self {
         let web = if gemini::searches_by_request(model) { self.web.min(1) } else { self.web };
@@ -71,14 +71,14 @@ impl Searches {
     }
 }
 
-/// What can't be read has no searches that anybody could count.
+/// Parses `data` and calls `record`. Unparsable data counts as no searches.
 fn read<'a, T: Deserialize<'a>>(data: &'a [u8], note: impl FnOnce(T)) {
     if let Ok(read) = serde_json::from_slice(data) {
         note(read);
     }
 }
 
-/// An event of Anthropic's, or a whole message.
+/// An Anthropic event or complete message.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Message {
@@ -113,7 +113,7 @@ impl Message {
     }
 }
 
-/// An event of OpenAI's, or a whole response.
+/// A Responses API event or complete response.
 #[derive(Deserialize)]
 struct Event<'a> {
     #[serde(borrow, default)]
@@ -136,7 +136,7 @@ struct Output<'a> {
 struct Item<'a> {
     #[serde(borrow, default)]
     r#type: Text<'a>,
-    /// Other calls have actions that are no objects.
+    /// Kept raw, because other item types have an `action` that is not an object.
     #[serde(borrow)]
     action: Option<&'a RawValue>,
 }
@@ -152,7 +152,7 @@ impl Event<'_> {
         if let Some(item) = self.item.filter(|_| &*self.r#type == "response.output_item.done") {
             item.count(billed);
         }
-        // The last event repeats all of them, but for servers that leave them out.
+        // The last event repeats all items, although some servers omit them.
         let mut all = Searches::default();
         let output = self.output.or_else(|| self.response?.output);
         output.iter().flatten().for_each(|item| item.count(&mut all));
@@ -169,14 +169,14 @@ impl Item<'_> {
         }
     }
 
-    /// Older tools do nothing else, and name no action.
+    /// Whether the action is a search. Older tools can only search and report no action.
     fn searches(&self) -> bool {
         let action = self.action.and_then(|action| serde_json::from_str::<Action<'_>>(action.get()).ok());
         action.is_none_or(|action| matches!(&*action.r#type, "" | "search"))
     }
 }
 
-/// A chunk of Google's, or a whole answer.
+/// A Gemini chunk or complete response.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Generated<'a> {
@@ -205,7 +205,7 @@ impl Generated<'_> {
         let Searched { billed, queries } = &mut seen.searched;
         let grounded = self.candidates.into_iter().flatten().filter_map(|one| one.grounding_metadata);
         for query in grounded.filter_map(|metadata| metadata.web_search_queries).flatten() {
-            // Empty ones are not billed.
+            // Empty queries are not billed.
             if !query.is_empty() && !queries.contains(&*query) {
                 queries.insert(query.0.into_owned());
             }

@@ -1,4 +1,4 @@
-//! What the gateway learns from an answer while it passes.
+//! Usage and progress that the gateway collects from a response while forwarding it.
 
 use crate::bound::media::Likely;
 use crate::canonical::Usage;
@@ -7,41 +7,41 @@ use crate::modalities::Modalities;
 use crate::searches::{self, Searched};
 use crate::terms::{Terms, Word};
 
-/// What passed so far.
+/// The usage and progress of a response so far.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[expect(clippy::struct_excessive_bools, reason = "answers to separate questions, not one state")]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub struct Seen {
-    /// Tokens are only counted, and nothing is spent.
+    /// The request only counts tokens and costs nothing.
     pub free: bool,
-    /// The last figures from the provider.
+    /// The latest usage that the provider reported.
     pub usage: Option<Usage>,
-    /// The parts of them that are sound and images: billed apart from text.
+    /// The audio and image tokens within `usage`, which are priced differently from text.
     pub modalities: Modalities,
-    /// What it comes to where nobody counts tokens and bytes do not tell: sound and images.
+    /// The estimated usage of an audio or image request, for when the provider reports none.
     pub likely: Option<Likely>,
-    /// What the provider searched for: billed apart from tokens.
+    /// The provider's searches, which are billed separately from tokens.
     pub searched: Searched,
-    /// The model that the provider says answered.
+    /// The model that the provider reported.
     pub response_model: Option<String>,
-    /// What the provider says it bills by beside the model. None: it does not say, and what was asked for counts.
+    /// The billing terms that the provider reported. If `None`, the requested terms apply.
     pub terms: Option<Terms>,
-    /// The name under which a later request may go on from this answer.
+    /// The ID with which a later request can continue from this response.
     pub response_id: Option<String>,
-    /// The provider has answered, and works on: nobody will say here what it comes to.
+    /// The provider continues to generate in the background, so this response will not report the final usage.
     pub works_on: bool,
-    /// Bytes of generated text, reasoning and tool arguments that passed, decoded.
+    /// Decoded bytes of generated text, reasoning and tool arguments.
     pub output_bytes: u64,
-    /// Events that carried some.
+    /// The number of events that contained such output.
     pub output_events: u64,
     /// The first output was of a kind that `output_events` does not count: audio, an image, or a tool call.
     pub has_other_output: bool,
-    /// The provider has said why it ended: only figures and the stream's end may follow.
+    /// The provider has sent a stop reason. Only usage and the terminal event can follow.
     pub written: bool,
-    /// The protocol's terminal event, or a whole unstreamed body, was seen.
+    /// The protocol's terminal event, or a complete unstreamed body, was received.
     pub complete: bool,
-    /// The upstream itself said `error` inside the stream.
+    /// The upstream reported an error in the response body.
     pub failed: bool,
-    /// What it said then, the first time.
+    /// The first error that the upstream reported.
     pub failure: Option<Box<ApiError>>,
 }
 
@@ -51,24 +51,25 @@ impl Seen {
         self.output_events > 0 || self.has_other_output
     }
 
-    /// An event, or a whole body, carried `bytes` of output.
+    /// Records `bytes` of output from one event or complete body.
     pub(crate) fn count(&mut self, bytes: u64) {
         self.output_bytes += bytes;
         self.output_events += u64::from(bytes > 0);
     }
 
-    /// An event that could not be read counts as output as a whole, so that no one gets past the meter by oddity.
+    /// Counts all bytes of an unparsable event as output, so that unusual formats cannot bypass metering.
     pub(crate) fn count_unread(&mut self, data: &[u8]) {
         self.count(data.len() as u64);
     }
 
-    /// The upstream said that it failed.
+    /// Records an error that the upstream reported.
     pub(crate) fn fail(&mut self, error: impl FnOnce() -> ApiError) {
         self.failed = true;
         self.failure.get_or_insert_with(|| Box::new(error()));
     }
 
-    /// OpenAI says so in each chunk. The last one counts: the first may repeat what was asked for.
+    /// Records the service tier, which OpenAI sends in every chunk. The last value wins, because the first may only
+    /// echo the request.
     pub(crate) fn served_at(&mut self, tier: Option<Word>) {
         if let Some(tier) = tier {
             self.terms = Some(Terms { tier, ..Terms::default() });

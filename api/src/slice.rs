@@ -1,6 +1,5 @@
-//! JSON as slices of its text: what is in objects and lists is found in one pass and kept in one list, and nothing is copied
-//! but names and strings that have escapes. The text has been validated before; on anything else it gives up, and never
-//! panics.
+//! Zero-copy JSON parsing. One pass indexes objects and arrays in a flat list of nodes, and only strings with escapes
+//! are copied. The text should already be validated. On invalid JSON parsing stops, and never panics.
 
 use std::borrow::Cow;
 use std::iter;
@@ -12,35 +11,35 @@ use smallvec::SmallVec;
 use crate::canonical::Place;
 use crate::scan::{after, skip_space, string_end, value_end};
 
-/// So deep a tree reaches, as far as requests have a form of their own, and so many values it has. What is beyond gets a
-/// tree of its own when it is asked for, so that no text can make it run out of stack or memory. Objects of more members
-/// are not read.
+/// The max depth and size of one tree. The depth covers the fixed structure of requests. Values beyond the limits are
+/// indexed on demand in their own tree, so that no input can exhaust the stack or memory. Objects with more than
+/// `MAX_VALUES` members cannot be read.
 const DEPTH: usize = 6;
 const MOST_VALUES: usize = 10_000;
-/// A request has about one value for so many bytes, and most have no more; where they do, room is made again.
+/// Used to size the node list: the typical bytes per value, and the typical max number of values.
 const BYTES_A_VALUE: usize = 16;
 const USUAL_VALUES: usize = 256;
-/// Most objects have no more.
+/// Most objects have at most this many members.
 const USUAL_MEMBERS: usize = 8;
 
-/// A value as it is written.
+/// A raw JSON value.
 pub(crate) struct Slice<'a> {
     pub(crate) json: &'a str,
-    /// Where it stands, if something may be in it.
+    /// The value's tree node, if it is an object or array.
     inside: Option<Inside<'a>>,
 }
 
-/// An object or a list, by its place in a tree.
+/// A reference to an object or array in a tree.
 #[derive(Clone)]
 struct Inside<'a> {
     tree: Rc<Tree<'a>>,
     at: usize,
 }
 
-/// A value, and behind it what is in it, each followed by what is in that.
+/// A value and its descendants in preorder.
 struct Tree<'a> {
     nodes: Vec<Node<'a>>,
-    /// What this one goes on from: the same value, or the list that it is an element of.
+    /// The origin of an on-demand tree: the same value in the parent tree, or the parent array and an element index.
     from: Option<(Inside<'a>, Option<usize>)>,
 }
 
@@ -48,24 +47,24 @@ struct Node<'a> {
     json: &'a str,
     key: Key<'a>,
     parent: usize,
-    /// Behind all that is in it; None: it was not looked for.
+    /// The index after the last descendant, or `None` if the children were not indexed.
     end: Option<usize>,
 }
 
-/// What a value is called by what it is in.
+/// A value's name or index within its parent.
 enum Key<'a> {
     Name(Cow<'a, str>),
     Index(usize),
 }
 
 impl<'a> Slice<'a> {
-    /// The one value that `text` is; None if it is not one.
+    /// Parses `text`. Returns `None` unless it is exactly one value.
     pub(crate) fn of(text: &'a str) -> Option<Self> {
         let (value, end) = Tree::read(text, skip_space(text.as_bytes(), 0), DEPTH, None)?;
         (skip_space(text.as_bytes(), end) == text.len()).then_some(value)
     }
 
-    /// What is in the object that it is.
+    /// The members, if this value is an object.
     pub(crate) fn members(self) -> Option<Members<'a>> {
         let known = self.inside.filter(|_| self.json.starts_with('{'))?;
         let object = match known.node().end {
@@ -76,7 +75,7 @@ impl<'a> Slice<'a> {
         Some(Members { left: object.children().collect(), object })
     }
 
-    /// What is in the list that it is.
+    /// The elements, if this value is an array.
     pub(crate) fn elements(self) -> Option<Elements<'a>> {
         let list = self.inside.filter(|_| self.json.starts_with('['))?;
         let first = skip_space(self.json.as_bytes(), 1);
@@ -98,21 +97,21 @@ impl<'a> Inside<'a> {
         self.tree.place(self.at)
     }
 
-    /// What is in it, by place in the tree.
+    /// The node indexes of the direct children.
     fn children(&self) -> impl Iterator<Item = usize> {
         let end = self.node().end.unwrap_or_default();
         let inside = move |at: usize| (at < end).then_some(at);
         iter::successors(inside(self.at + 1), move |at| inside(self.tree.behind(*at)))
     }
 
-    /// The value at a place in the same tree.
+    /// The value at node index `at` in the same tree.
     fn other(&self, at: usize) -> Slice<'a> {
         Tree::value(&self.tree, at)
     }
 }
 
 impl<'a> Tree<'a> {
-    /// The value at `start` of `text`, as deep as that, and where it ends.
+    /// Indexes the value at offset `start` down to `depth`. Returns the value and its end offset.
     fn read(
         text: &'a str,
         start: usize,
@@ -139,7 +138,7 @@ impl<'a> Tree<'a> {
         }
     }
 
-    /// What follows behind the value at `at` and all that is in it.
+    /// The node index after the value at `at` and its descendants.
     fn behind(&self, at: usize) -> usize {
         self.nodes[at].end.unwrap_or(at + 1)
     }
@@ -156,58 +155,58 @@ impl<'a> Tree<'a> {
     }
 }
 
-/// An object's members that have not been taken, in their order.
+/// The remaining members of an object, in order.
 pub(crate) struct Members<'a> {
     object: Inside<'a>,
     left: SmallVec<[usize; USUAL_MEMBERS]>,
 }
 
 impl<'a> Members<'a> {
-    /// The client's own path to the object.
+    /// The object's path in the client's request.
     pub(crate) fn place(&self) -> Place {
         self.object.place()
     }
 
-    /// Names, and values as they are written.
+    /// Iterates over names and raw values.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&str, &'a str)> {
         self.left.iter().map(|at| (self.object.tree.name(*at), self.object.tree.nodes[*at].json))
     }
 
-    /// Takes the first whose name is meant.
+    /// Removes and returns the first member whose name matches.
     pub(crate) fn take(&mut self, is_meant: impl Fn(&str) -> bool) -> Option<Slice<'a>> {
         let found = self.left.iter().position(|at| is_meant(self.object.tree.name(*at)))?;
         Some(self.object.other(self.left.remove(found)))
     }
 
-    /// Forgets those whose names are meant.
+    /// Discards all members whose names match.
     pub(crate) fn forget(&mut self, is_meant: impl Fn(&str) -> bool) {
         let Self { object, left } = self;
         left.retain(|at| !is_meant(object.tree.name(*at)));
     }
 
-    /// Each name and value.
+    /// Iterates over names and values.
     pub(crate) fn each(&self) -> impl Iterator<Item = (&str, Slice<'a>)> {
         self.left.iter().map(|at| (self.object.tree.name(*at), self.object.other(*at)))
     }
 }
 
-/// A list's elements, one after the other.
+/// An iterator over the elements of an array.
 pub(crate) struct Elements<'a> {
     list: Inside<'a>,
     index: usize,
     next: Next,
 }
 
-/// Where a list's next element is.
+/// The location of an array's next element.
 enum Next {
     Node(usize),
-    /// It is still to be read.
+    /// An offset in the text, for an element that is not indexed yet.
     Text(usize),
     Nothing,
 }
 
 impl Elements<'_> {
-    /// The client's own path to the element that came last.
+    /// The path of the most recently returned element in the client's request.
     pub(crate) fn place(&self) -> Place {
         self.list.place().element(self.index - 1)
     }
@@ -249,7 +248,7 @@ impl<'a> Elements<'a> {
     }
 }
 
-/// Goes through a text once.
+/// Builds the nodes of a tree in one pass.
 struct Reader<'a> {
     text: &'a str,
     at: usize,
@@ -294,7 +293,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Names are short, and hardly one has an escape.
+    /// Reads a member name. Optimized for short names without escapes.
     fn name(&mut self) -> Option<Cow<'a, str>> {
         let start = after(self.text.as_bytes(), self.at, b'"')?;
         let length = self.text[start..].bytes().position(|byte| matches!(byte, b'"' | b'\\'))?;
@@ -322,7 +321,7 @@ impl<'a> Reader<'a> {
         Some(())
     }
 
-    /// So many bytes, and the space behind them.
+    /// Skips `bytes` bytes and any whitespace after them.
     fn skip(&mut self, bytes: usize) {
         self.at = skip_space(self.text.as_bytes(), self.at + bytes);
     }
@@ -333,7 +332,7 @@ impl<'a> Reader<'a> {
         ends
     }
 
-    /// Whether a comma follows, or the end; None if neither does.
+    /// Consumes a comma (true) or the closing bracket (false). Returns `None` if neither follows.
     fn goes_on(&mut self, close: u8) -> Option<bool> {
         self.skip(0);
         if self.ends(close) {
@@ -344,7 +343,8 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// What the string `json` says, borrowed where it has no escapes; None if it is not one, or has half of a surrogate pair.
+/// Decodes a JSON string, borrowing it if it has no escapes. Returns `None` if it is not a string or has an unpaired
+/// surrogate.
 pub(crate) fn string(json: &str) -> Option<Cow<'_, str>> {
     let mut rest = json.strip_prefix('"')?.strip_suffix('"')?;
     let Some(mut escape) = memchr(b'\\', rest.as_bytes()) else { return Some(Cow::Borrowed(rest)) };
@@ -363,7 +363,7 @@ pub(crate) fn string(json: &str) -> Option<Cow<'_, str>> {
     Some(Cow::Owned(said))
 }
 
-/// How many bytes the text has that the string `json` stands for; None as for [`string`].
+/// The decoded length of a JSON string in bytes. Returns `None` in the same cases as [`string`].
 pub(crate) fn text_bytes(json: &str) -> Option<u64> {
     let mut rest = json.strip_prefix('"')?.strip_suffix('"')?;
     let mut bytes = rest.len();
@@ -375,7 +375,7 @@ pub(crate) fn text_bytes(json: &str) -> Option<u64> {
     u64::try_from(bytes).ok()
 }
 
-/// The character whose escape `text` begins with, and the escape's length (RFC 8259, section 7).
+/// Decodes the escape at the start of `text`. Returns the character and the escape's length (RFC 8259, section 7).
 fn escaped(text: &str) -> Option<(char, usize)> {
     let char = match text.as_bytes().get(1)? {
         b'n' => '\n',
@@ -397,7 +397,7 @@ fn escaped(text: &str) -> Option<(char, usize)> {
     Some((char, 2))
 }
 
-/// The unit of UTF-16 whose escape `text` begins with.
+/// Decodes the UTF-16 code unit in the `\u` escape at the start of `text`.
 fn unit(text: &str) -> Option<u16> {
     let digits = text.strip_prefix(r"\u")?.get(..4)?;
     let is_hex = digits.bytes().all(|digit| digit.is_ascii_hexdigit());

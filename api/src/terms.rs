@@ -1,11 +1,11 @@
-//! What a request is billed by beside its model: how soon or how cheaply it is served, and where.
+//! The billing terms that affect a request's price in addition to its model: service tier and region.
 //!
-//! | | a request asks by | an answer says |
+//! | Provider | Request fields | Response fields |
 //! | --- | --- | --- |
-//! | OpenAI | `service_tier` | `service_tier`, in each chunk too |
+//! | OpenAI | `service_tier` | `service_tier`, also in each chunk |
 //! | Anthropic | `speed`, `inference_geo` | `usage.speed`, `usage.service_tier`, `usage.inference_geo` |
 //!
-//! Words for what is usual (`default`, `standard`, `global` …) read as none.
+//! Default values such as `default`, `standard` and `global` are normalized to the empty string.
 
 use std::fmt;
 
@@ -13,21 +13,21 @@ use serde::de::{Deserialize, Deserializer};
 
 use crate::borrowed::Text;
 
-/// The longest word that is kept; no provider has one as long.
+/// The max length of a value. All providers' values are shorter.
 const LONGEST: usize = 15;
 
-/// What is usual has the plain price.
+/// The values that mean the standard price.
 const USUAL: [&str; 7] =
     ["auto", "default", "standard", "standard_only", "global", "not_available", "on_demand"];
 
-/// A provider's word for one of its terms, kept in place: it is read in every event of a stream.
+/// The value of a billing term. It is stored inline, because it is parsed from every stream event.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub struct Word {
     bytes: [u8; LONGEST],
     length: u8,
 }
 
-/// See the file's purpose. By default a request is served as usual.
+/// The service tier and region of a request. The default is the standard price.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Terms {
     /// The tier of service, such as `priority`, `flex`, `batch` or `fast`.
@@ -37,14 +37,14 @@ pub struct Terms {
 }
 
 impl Terms {
-    /// Nothing but the plain price.
+    /// Whether the standard price applies.
     pub fn is_usual(&self) -> bool {
         self.tier.is_empty() && self.geo.is_empty()
     }
 }
 
 impl Word {
-    /// Words that are usual, or too long for any provider's, are none.
+    /// Default values, and values too long to come from any provider, become empty.
     pub fn new(text: &str) -> Self {
         let mut word = Self::default();
         if !USUAL.contains(&text)
@@ -56,17 +56,17 @@ impl Word {
         word
     }
 
-    /// As the provider writes it; empty for what is usual.
+    /// The provider's spelling of the value, or an empty string for the default.
     pub fn as_str(&self) -> &str {
         std::str::from_utf8(&self.bytes[..usize::from(self.length)]).unwrap_or_default()
     }
 
-    /// Whether it is what is usual.
+    /// Whether this is the default.
     pub fn is_empty(&self) -> bool {
         self.length == 0
     }
 
-    /// This one, or another where this is what is usual.
+    /// Returns this value, or `other` if this is the default.
     #[must_use]
     pub fn or(self, other: Self) -> Self {
         if self.is_empty() { other } else { self }
@@ -80,7 +80,7 @@ impl fmt::Debug for Word {
 }
 
 impl<'de> Deserialize<'de> for Word {
-    /// Whatever is no text is none.
+    /// A value that is not a string becomes the default.
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         Text::deserialize(deserializer).map(|text| Self::new(&text))
     }

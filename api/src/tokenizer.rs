@@ -1,30 +1,31 @@
-//! Tokens of a text as OpenAI's models see them, for whoever can't ask a provider.
+//! Counts tokens locally with OpenAI's tokenizers.
 //!
-//! By `tiktoken`, of the crates that do this: its two vocabularies are part of the program, take 1.2 MB there, and are
-//! unpacked when first asked for; it is all Rust, with a small tree; and no text takes it much longer than another of its
-//! length. `tiktoken-rs` takes the square of a long run of letters, as the original does, and `bpe-openai`, which is as safe
-//! and as fast, adds 47 MB to the program and a minute to its making.
+//! The `tiktoken` crate is pure Rust with few dependencies, and its run time is roughly linear for any input. Its two
+//! embedded vocabularies add 1.2 MB to the binary and are unpacked on first use. Of the alternatives, `tiktoken-rs` is
+//! quadratic on long runs of letters, like the original, and `bpe-openai` is as safe and fast but adds 47 MB to the
+//! binary and a minute to the build.
 
 use tiktoken::CoreBpe;
 
-/// Models that read by the vocabulary of GPT-4. Later ones, and all of others, are counted by the one after it.
+/// Name prefixes of models that use `cl100k_base`. Newer models and other vendors' models are counted with
+/// `o200k_base`.
 const OLDER: [&str; 4] = ["gpt-3.5", "gpt-4-", "text-embedding-3", "text-embedding-ada"];
 
-/// How the names of OpenAI's own models begin.
+/// Name prefixes of OpenAI's models.
 const OPENAIS: [&str; 9] =
     ["gpt-3", "gpt-4", "gpt-5", "gpt-6", "chatgpt-", "codex-", "computer-use", "o1", "text-embedding-"];
 
-/// Tokens of `text`, as `model` counts them if it is OpenAI's.
+/// Counts the tokens of `text`. The count is exact only for OpenAI's models.
 pub(crate) fn count(model: &str, text: &str) -> u64 {
     of(model).count(text) as u64
 }
 
-/// The tokens themselves.
+/// Returns the token IDs of `text`.
 pub(crate) fn encode(model: &str, text: &str) -> Vec<u32> {
     of(model).encode(text)
 }
 
-/// Whether it is one of OpenAI's own.
+/// Whether `model` is one of OpenAI's models.
 pub(crate) fn is_openais(model: &str) -> bool {
     let numbered = model.starts_with('o') && model[1..].starts_with(|next: char| next.is_ascii_digit());
     numbered || OPENAIS.iter().any(|start| model.starts_with(start))
@@ -33,7 +34,7 @@ pub(crate) fn is_openais(model: &str) -> bool {
 fn of(model: &str) -> &'static CoreBpe {
     let is_older = model == "gpt-4" || OLDER.iter().any(|start| model.starts_with(start));
     let name = if is_older { "cl100k_base" } else { "o200k_base" };
-    tiktoken::get_encoding(name).expect("both are built in")
+    tiktoken::get_encoding(name).expect("both encodings are built in")
 }
 
 #[cfg(test)]

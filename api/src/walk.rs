@@ -1,5 +1,5 @@
-//! Goes through a JSON text once, from value to value, and keeps nothing of it. The text has been validated before; in anything
-//! else the way ends early, and never panics.
+//! A forward-only cursor over JSON text that builds no index. The text should already be validated. On invalid JSON the
+//! cursor stops early, and never panics.
 
 use std::borrow::Cow;
 
@@ -8,7 +8,7 @@ use memchr::memchr2;
 use crate::scan::{skip_space, string_end, value_end};
 use crate::slice::string;
 
-/// Stands before a value, or behind the last.
+/// A position before a JSON value, or at the end of the text.
 #[derive(Clone, Copy)]
 pub(crate) struct Walk<'a> {
     text: &'a str,
@@ -16,24 +16,25 @@ pub(crate) struct Walk<'a> {
 }
 
 impl<'a> Walk<'a> {
-    /// Before the one value of `text`.
+    /// Creates a cursor at the start of `text`.
     pub(crate) fn before(text: &'a str) -> Self {
         Self { text, at: skip_space(text.as_bytes(), 0) }
     }
 
-    /// What the value begins with.
+    /// The first byte of the next value.
     pub(crate) fn first(&self) -> Option<u8> {
         self.text.as_bytes().get(self.at).copied()
     }
 
-    /// Goes past the value, which is given back as it is written.
+    /// Consumes the next value and returns its raw JSON.
     pub(crate) fn pass(&mut self) -> &'a str {
         let start = self.at;
         self.at = value_end(self.text.as_bytes(), start).unwrap_or(self.text.len());
         &self.text[start..self.at]
     }
 
-    /// Goes past a string without escapes, as most are, and says its text. Else it stands where it stood.
+    /// Consumes a string without escapes, the common case, and returns its text. For other values the cursor does not
+    /// move.
     pub(crate) fn plain(&mut self) -> Option<&'a str> {
         let text = self.text.get(self.at..)?.strip_prefix('"')?;
         let end = memchr2(b'"', b'\\', text.as_bytes()).filter(|end| text.as_bytes()[*end] == b'"')?;
@@ -41,7 +42,7 @@ impl<'a> Walk<'a> {
         Some(&text[..end])
     }
 
-    /// Goes past an object; `each` is told a name, stands before its value and must go past that.
+    /// Consumes an object. `each` receives each name with the cursor at the value, and must consume that value.
     pub(crate) fn members(&mut self, mut each: impl FnMut(&str, &mut Self)) {
         self.inside(b'}', |walk| {
             let name = walk.name();
@@ -50,7 +51,7 @@ impl<'a> Walk<'a> {
         });
     }
 
-    /// Goes past a list; `each` stands before an element and must go past it.
+    /// Consumes an array. `each` receives the cursor at each element, and must consume that element.
     pub(crate) fn elements(&mut self, each: impl FnMut(&mut Self)) {
         self.inside(b']', each);
     }
@@ -68,7 +69,8 @@ impl<'a> Walk<'a> {
         self.at = (self.at + 1).min(self.text.len());
     }
 
-    /// The member's name; empty where it stands for no text (half of a surrogate pair), since what follows must still be met.
+    /// Consumes a member name. A name with an unpaired surrogate becomes empty, so that later members are still
+    /// visited.
     fn name(&mut self) -> Cow<'a, str> {
         if let Some(name) = self.plain() {
             return Cow::Borrowed(name);
@@ -78,7 +80,7 @@ impl<'a> Walk<'a> {
         string(&self.text[start..self.at]).unwrap_or_default()
     }
 
-    /// Goes past a mark and the space around it; without the mark to the end.
+    /// Consumes `delimiter` and the surrounding whitespace. If it is missing, moves to the end of the text.
     fn expect(&mut self, mark: u8) {
         self.at = skip_space(self.text.as_bytes(), self.at);
         let is_there = self.first() == Some(mark);

@@ -1,10 +1,9 @@
-//! The formats that go over a wire, as upstreams speak them. Most are also a client's endpoint; a provider may bring one
-//! that no client speaks.
+//! The wire formats of upstream APIs. Most correspond to a client endpoint, but some are only used upstream.
 
 use crate::dialects::{self, Codec, embeddings};
 use crate::endpoint::{Dialect, Endpoint};
 
-/// One format of requests, answers and events.
+/// A format of requests, responses and events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Wire {
     ChatCompletions,
@@ -26,19 +25,19 @@ pub(crate) enum Wire {
     ImageEdits,
     ImageVariations,
     SystemOne,
-    /// Amazon Bedrock's, which no client speaks here.
+    /// Amazon Bedrock's Converse API. Upstream only.
     Converse,
-    /// What it counts: a request to Converse, or one in Anthropic's words.
+    /// Bedrock's token counting, for a Converse request or an Anthropic-format request.
     CountConverse,
     CountInvoke,
-    /// Google's, Amazon's and Cohere's own, which no client speaks here.
+    /// The native embeddings formats of Google, Amazon and Cohere. Upstream only.
     GoogleEmbeddings,
     AmazonEmbeddings,
     CohereEmbeddings,
 }
 
 impl Wire {
-    /// What clients of `endpoint` speak.
+    /// The format that clients of `endpoint` use.
     pub(crate) const fn of(endpoint: Endpoint) -> Self {
         match endpoint {
             Endpoint::ChatCompletions => Self::ChatCompletions,
@@ -63,7 +62,7 @@ impl Wire {
         }
     }
 
-    /// The endpoint whose clients speak it, if any do.
+    /// The client endpoint that uses this format, if any.
     pub(crate) const fn endpoint(self) -> Option<Endpoint> {
         match self {
             Self::ChatCompletions => Some(Endpoint::ChatCompletions),
@@ -94,21 +93,21 @@ impl Wire {
         }
     }
 
-    /// The path that its own dialect has for it, below the version prefix.
+    /// The format's path after the version prefix.
     pub(crate) const fn path(self) -> &'static str {
         match self.endpoint() {
             Some(endpoint) => endpoint.path(),
-            // Only Cohere's are not below a model.
+            // Only Cohere's embeddings use this. The other upstream-only formats have model-specific paths.
             None => "/embed",
         }
     }
 
-    /// The dialect of its errors, if it is a client's.
+    /// The dialect of the format's errors, if it is a client format.
     pub(crate) fn dialect(self) -> Option<Dialect> {
         self.endpoint().map(Endpoint::dialect)
     }
 
-    /// How it is translated, if it can be.
+    /// The codec for translating this format, if there is one.
     pub(crate) fn codec(self) -> Option<&'static Codec> {
         match self {
             Self::ChatCompletions => Some(&dialects::openai_chat::CODEC),
@@ -139,7 +138,7 @@ impl Wire {
         }
     }
 
-    /// How embeddings are asked for in this format, where it is not the client's own.
+    /// The codec for an upstream-only embeddings format.
     pub(crate) fn embeddings(self) -> Option<&'static embeddings::Codec> {
         match self {
             Self::GoogleEmbeddings => Some(&embeddings::google::CODEC),

@@ -61,7 +61,7 @@ fn a_stream_that_the_client_did_not_ask_usage_of() {
     let same = ApiError {
         status: StatusCode::BAD_GATEWAY,
         kind: ErrorKind::Upstream,
-        message: "the upstream answered 502 Bad Gateway: oops".to_owned(),
+        message: "the upstream returned 502 Bad Gateway: oops".to_owned(),
         code: None,
         param: None,
     };

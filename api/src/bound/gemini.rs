@@ -1,16 +1,16 @@
-//! The same for bodies of Gemini's clients: contents of parts, of which the kind is said by the member that they have.
+//! Token bounds for Gemini request bodies, where the name of a part's member determines its kind.
 
 use super::scale::Scale;
 use super::{IMAGE_TOKENS, MESSAGE_TOKENS};
 use crate::slice;
 use crate::walk::Walk;
 
-/// A list of contents, or one alone.
+/// Bounds an array of contents or a single content.
 pub(super) fn contents(value: &mut Walk<'_>, scale: &mut Scale<'_>) -> u64 {
     each(value, |one| MESSAGE_TOKENS + content(one, scale))
 }
 
-/// How many answers are asked for.
+/// Returns the `candidateCount` of a generation config.
 pub(super) fn answers(mut config: Walk<'_>) -> u64 {
     let mut most = 1;
     if config.first() == Some(b'{') {
@@ -65,7 +65,7 @@ fn file(value: &mut Walk<'_>, scale: &Scale<'_>) -> u64 {
     scale.written(value)
 }
 
-/// The sum over an object's members; what is none counts as it is written.
+/// Sums `cost` over the members of an object. Other values are counted as raw JSON.
 fn members(
     value: &mut Walk<'_>,
     scale: &mut Scale<'_>,
@@ -79,7 +79,7 @@ fn members(
     sum
 }
 
-/// Google's parser takes one in place of a list.
+/// Sums `cost` over an array. Google's parser also accepts a single value in place of an array.
 fn each(value: &mut Walk<'_>, mut cost: impl FnMut(&mut Walk<'_>) -> u64) -> u64 {
     if value.first() != Some(b'[') {
         return cost(value);

@@ -1,7 +1,8 @@
-//! What sound and images come to in tokens: their bytes do not tell, and some who make or hear them count none.
+//! Token bounds and estimates for audio and images. Their size in bytes does not determine their tokens, and some
+//! providers report no usage for them.
 //!
-//! Bounds are what budgets hold before anybody knows; likely figures are what the ledger gets, marked as estimated,
-//! where nobody ever says. The figures are OpenAI's, of late 2026.
+//! Budgets reserve the bound before the request is sent. If the provider reports no usage, the ledger records the
+//! estimate and marks it as estimated. The constants are OpenAI's values as of late 2026.
 
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -11,53 +12,53 @@ use crate::borrowed::{Count, Present, TextBytes};
 use crate::endpoint::Endpoint;
 use crate::form::{Form, PartKind};
 
-/// What a request and its answer likely come to, in tokens.
+/// The typical token usage of an audio or image request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Likely {
-    /// Of the request.
+    /// Estimated input tokens.
     pub input: u64,
-    /// Of what is made for it.
+    /// Estimated output tokens.
     pub output: u64,
 }
 
-/// What a request consists of, and what it asks for.
+/// The sizes of a media request's input and requested output.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Contents {
     /// Bytes of text.
     pub(crate) text: u64,
-    /// Bytes of recorded sound.
+    /// Bytes of input audio.
     pub(crate) sound: u64,
-    /// Images that are shown.
+    /// The number of input images.
     pub(crate) images: u64,
-    /// Images to make.
+    /// The number of images to generate.
     pub(crate) made_images: u64,
-    /// Bytes of text to speak.
+    /// Bytes of text to convert to speech.
     pub(crate) spoken: u64,
 }
 
-/// A second of sound that is heard.
+/// Tokens per second of input audio.
 const SECOND_TOKENS: u64 = 10;
-/// What models that hear take in at most, and write at most.
+/// The input and output limits of transcription models.
 const MOST_HEARD_TOKENS: u64 = 16_000;
 const MOST_WRITTEN_TOKENS: u64 = 2_000;
-/// Sound that is packed the tightest: speech at 8 kbit/s.
+/// The lowest expected audio bitrate: speech at 8 kbit/s.
 const LEAST_SECOND_BYTES: u64 = 1_000;
-/// Usual recordings of speech: 32 kbit/s.
+/// The typical bitrate of recorded speech: 32 kbit/s.
 const USUAL_SECOND_BYTES: u64 = 4_000;
-/// An image that is shown, and one that is made (square, of medium quality).
+/// Typical tokens of an input image, and of a generated one (square, medium quality).
 const USUAL_IMAGE_TOKENS: u64 = 300;
 const USUAL_MADE_IMAGE_TOKENS: u64 = 1_056;
-/// Sound for a byte of text is a token and a half; slow voices take more.
+/// Speech output is about 1.5 tokens per byte of text, and more for slow voices.
 const MOST_SPOKEN_TOKENS: u64 = 3;
 const USUAL_BYTES_PER_TOKEN: u64 = 4;
 
-/// Tokens of so many seconds of sound, the last of which has begun.
+/// Tokens for `seconds` of audio, plus one second for the truncated fraction.
 pub(crate) fn heard(seconds: u64) -> u64 {
     seconds.saturating_add(1).saturating_mul(SECOND_TOKENS)
 }
 
 impl Contents {
-    /// Of a JSON body; None where nothing but text is read and written.
+    /// Measures a JSON body. Returns `None` unless the endpoint generates speech or images.
     pub(crate) fn of_json(endpoint: Endpoint, body: &[u8]) -> Option<Self> {
         if endpoint == Endpoint::Speech {
             let read = serde_json::from_slice::<Speech>(body);
@@ -80,7 +81,7 @@ impl Contents {
         ))
     }
 
-    /// Of a form: its files are sound, or images.
+    /// Measures a multipart form. Its files are images or audio, depending on the endpoint.
     pub(crate) fn of_form(endpoint: Endpoint, form: &Form, body: &[u8]) -> Self {
         let has_images = matches!(endpoint, Endpoint::ImageEdits | Endpoint::ImageVariations);
         let mut contents = Self { made_images: u64::from(has_images), ..Self::default() };
@@ -89,7 +90,7 @@ impl Contents {
             match part.kind {
                 PartKind::File if has_images => contents.images += 1,
                 PartKind::File => contents.sound += length(value),
-                // Voices to tell apart by.
+                // Voice samples for speaker identification.
                 PartKind::Text if value.starts_with(b"data:") => contents.sound += length(value),
                 PartKind::Text if part.name == "n" && has_images => {
                     let count = std::str::from_utf8(value).ok().and_then(|count| count.parse().ok());
@@ -102,7 +103,6 @@ impl Contents {
         contents
     }
 
-    /// The most that it can be.
     pub(crate) fn bound(&self) -> Bound {
         let heard = self.heard(LEAST_SECOND_BYTES);
         let written = heard.min(MOST_WRITTEN_TOKENS);
@@ -116,7 +116,7 @@ impl Contents {
         }
     }
 
-    /// What it is usually. What is written down is counted while it passes.
+    /// The typical usage. Transcript text is excluded, because it is counted from the response.
     pub(crate) fn likely(&self) -> Likely {
         let heard = self.heard(USUAL_SECOND_BYTES);
         let text = self.text.div_ceil(USUAL_BYTES_PER_TOKEN);
@@ -140,7 +140,7 @@ struct Speech {
     instructions: TextBytes,
 }
 
-/// To be made, or to be changed.
+/// An image generation or edit request.
 #[derive(Deserialize)]
 struct Picture {
     #[serde(default)]

@@ -1,4 +1,4 @@
-//! What texts weigh: their bytes, or their tokens where somebody has the time to count them.
+//! Measures text in bytes, or in tokens when the slower exact count is requested.
 
 use memchr::memmem;
 
@@ -7,20 +7,20 @@ use crate::slice;
 use crate::tokenizer;
 use crate::walk::Walk;
 
-/// What texts are measured in.
+/// The unit in which text is measured.
 #[derive(Clone, Copy)]
 pub(super) enum Measure<'a> {
     Bytes,
-    /// As this model counts them.
+    /// Tokens of the given model.
     Tokens(&'a str),
 }
 
-/// See the file's purpose.
+/// Measures the text of a request and tracks references to content outside the request.
 pub(super) struct Scale<'a> {
     measure: Measure<'a>,
-    /// What is kept elsewhere was named, and may be of any length.
+    /// The request references stored content of unknown length.
     pub(super) refers: bool,
-    /// So was an earlier answer.
+    /// The request continues an earlier response.
     pub(super) continues: bool,
 }
 
@@ -29,7 +29,7 @@ impl<'a> Scale<'a> {
         Self { measure, refers: false, continues: false }
     }
 
-    /// A text, or JSON as it is written.
+    /// Measures plain text or raw JSON.
     pub(super) fn text(&self, text: &str) -> u64 {
         match self.measure {
             Measure::Bytes => length(text.as_bytes()),
@@ -37,12 +37,12 @@ impl<'a> Scale<'a> {
         }
     }
 
-    /// A value as it is written.
+    /// Measures the raw JSON of the next value.
     pub(super) fn written(&self, value: &mut Walk<'_>) -> u64 {
         self.text(value.pass())
     }
 
-    /// The text that a string stands for; all of its own where it stands for none.
+    /// Measures the decoded text of the next string, or its raw JSON if it cannot be decoded.
     pub(super) fn said(&self, string: &mut Walk<'_>) -> u64 {
         if let Some(text) = string.plain() {
             return self.text(text);
@@ -56,7 +56,7 @@ impl<'a> Scale<'a> {
         }
     }
 
-    /// Files that the provider has, or fetches. The member's value follows.
+    /// Detects a reference to a file that the provider stores or downloads. `value` is the value of member `name`.
     pub(super) fn look_for_references(&mut self, name: &str, mut value: Walk<'_>) {
         self.refers |= match name {
             "file_id" | "file_url" => value.first() == Some(b'"'),

@@ -1,4 +1,5 @@
-//! How often a request lets its provider search. It is billed apart, and what is found comes to the input.
+//! Bounds the number of searches that a request allows. Searches are billed separately, and their results add input
+//! tokens.
 
 use memchr::memmem;
 
@@ -6,17 +7,18 @@ use crate::searches::Searches;
 use crate::slice;
 use crate::walk::Walk;
 
-/// Searches of a request that names no limit. Models that reason seldom make more, and no provider says how many they may make.
+/// The assumed limit if the request sets none. Providers document no limit, but reasoning models rarely exceed this
+/// one.
 const USUAL_MOST: u64 = 10;
 
-/// What a tool of the provider's searches in.
+/// What a provider's search tool searches.
 #[derive(Clone, Copy)]
 enum Place {
     Web,
     Files,
 }
 
-/// The most searches that these tools allow, as the request has them.
+/// The max number of searches that `tools`, the request's raw JSON, allows.
 pub(super) fn allowed(tools: &str) -> Searches {
     let mut searches = Searches::default();
     let names = [&b"_search"[..], b"oogleSearch"];
@@ -37,7 +39,7 @@ pub(super) fn allowed(tools: &str) -> Searches {
     searches
 }
 
-/// Where a tool searches, and how often at most. None: it is not the provider's, or does something else.
+/// Returns the source and max uses of a provider's search tool, or `None` for any other tool.
 fn searcher(tool: &mut Walk<'_>) -> Option<(Place, u64)> {
     if tool.first() != Some(b'{') {
         tool.pass();

@@ -1,24 +1,26 @@
-//! What an answer needs to know of its request: some dialects' answers repeat it, and call tools by the client's names.
+//! Request data needed to encode the response. Some dialects repeat request fields in the response, and tool calls must
+//! use the client's tool names.
 
 use std::collections::BTreeMap;
 
 use super::Json;
 
-/// Kept while the answer is awaited. It is no part of a request's meaning, so any two are equal.
+/// Request data that is kept until the response arrives. It does not affect the request's meaning, so all values
+/// compare equal.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Echo {
-    /// Members of the request that the answer has too.
+    /// Request members that the response repeats.
     pub(crate) members: BTreeMap<&'static str, Json>,
-    /// The client's own names of tools, by those that models know them by.
+    /// The client's tools, keyed by the function name that the model sees.
     pub(crate) tools: BTreeMap<String, OwnTool>,
-    /// What the input roughly comes to in tokens, for clients who are told at the beginning.
+    /// Estimated input tokens, for dialects that report usage in the first event.
     pub(crate) input_tokens: u64,
-    /// The client's own names of tools whose names the upstream refuses, by those that it was told.
+    /// The original names of tools that were renamed because the upstream rejects them, keyed by the new name.
     pub(crate) names: BTreeMap<String, String>,
 }
 
 impl Echo {
-    /// Gives a called tool the name that its client knows.
+    /// Replaces the upstream's name for a tool with the client's name.
     pub(crate) fn call_by_own_name(&self, name: &mut String) {
         if let Some(own) = self.names.get(name) {
             own.clone_into(name);
@@ -32,22 +34,22 @@ impl PartialEq for Echo {
     }
 }
 
-/// A tool as its client knows it, where models know it as a function of another name or kind.
+/// A tool as the client defined it, if the model sees it as a function with a different name or kind.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct OwnTool {
     pub(crate) kind: ToolKind,
-    /// Tools of one namespace have names of their own.
+    /// Tool names are unique only within their namespace.
     pub(crate) namespace: Option<String>,
     pub(crate) name: String,
 }
 
-/// How a client wants a tool to be called.
+/// The form in which the client expects calls of a tool.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ToolKind {
-    /// With a JSON object.
+    /// The arguments are a JSON object.
     Function,
-    /// With any text.
+    /// The input is free-form text.
     Custom,
-    /// To find further tools, with a JSON object.
+    /// A search for more tools. The arguments are a JSON object.
     Search,
 }

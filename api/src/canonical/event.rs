@@ -1,16 +1,16 @@
-//! A streamed answer between dialects, event by event.
+//! The canonical events of a streamed response.
 //!
 //! ```text
 //! Started (Text | Image | Thinking* Signature | RedactedThinking | ToolCallStarted ToolCallArguments*)* Stopped Usage* Ended
 //! ```
 //!
-//! Usage may come at any time and is cumulative: the last one counts. `Failed` may take the place of anything after
-//! the start, and nothing follows it. An encoder copes with a stream that lacks `Started` or `Stopped`.
+//! `Usage` can occur at any time and is cumulative, so the last one applies. `Failed` can replace any event after
+//! `Started` and ends the stream. Encoders must handle a stream that lacks `Started` or `Stopped`.
 
 use super::{Chosen, Image, Stop, Usage};
 use crate::error::ErrorKind;
 
-/// One step of a streamed answer.
+/// One event of a streamed response.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Event {
     Started {
@@ -21,15 +21,15 @@ pub(crate) enum Event {
     },
     Text(String),
     Image(Image),
-    /// Tokens of the text that came last.
+    /// Logprobs for the tokens of the preceding text.
     Chosen(Vec<Chosen>),
     Thinking(String),
-    /// Signs the thinking since the last signature, and ends that block.
+    /// Signs the reasoning since the previous signature and ends that block.
     Signature(String),
     RedactedThinking {
         data: String,
     },
-    /// `index` counts this answer's tool calls from 0, without gaps.
+    /// `index` numbers the response's tool calls consecutively from 0.
     ToolCallStarted {
         index: usize,
         id: String,
@@ -39,12 +39,12 @@ pub(crate) enum Event {
         index: usize,
         text: String,
     },
-    /// So far, not since the last one.
+    /// Cumulative usage, not a delta.
     Usage(Usage),
     Stopped(Stop),
     /// The protocol's terminal event: `[DONE]` or `message_stop`.
     Ended,
-    /// The upstream said `error` inside the stream.
+    /// The upstream sent an error event.
     Failed {
         message: String,
         kind: ErrorKind,

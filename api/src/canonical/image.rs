@@ -1,4 +1,4 @@
-//! Generated images: the request for them, and the result.
+//! Requests for image output, and generated images.
 
 use super::{Content, Place, Source};
 
@@ -27,7 +27,7 @@ impl Image {
         format!("{MARKDOWN_START}{};base64,{})", self.media_type, self.data)
     }
 
-    /// Finds what [`Self::markdown`] wrote, with the text before and after it.
+    /// Finds an image written by [`Self::markdown`]. Returns it with the text before and after it.
     pub(crate) fn split_markdown(text: &str) -> Option<(&str, Self, &str)> {
         let (before, rest) = text.split_once(MARKDOWN_START)?;
         let (url, after) = rest.split_once(')')?;

@@ -1,4 +1,4 @@
-//! Two small values of the model: JSON that is carried unread, and where it stood.
+//! Raw JSON values, and paths to values in the client's request.
 
 use std::fmt;
 
@@ -6,7 +6,7 @@ use serde::{Serialize, Serializer};
 use serde_json::value::RawValue;
 use smallvec::SmallVec;
 
-/// JSON that is carried as its author wrote it: schemas, cache marks. Equal when the text is.
+/// JSON that is forwarded unparsed, such as schemas and cache markers. Values are compared by their text.
 #[derive(Clone, Debug)]
 pub(crate) struct Json(pub(crate) Box<RawValue>);
 
@@ -22,21 +22,22 @@ impl Serialize for Json {
     }
 }
 
-/// Most places are no longer: each part has one, and refusals alone read it.
+/// Most paths fit in this many bytes. Every part has a path that only refusals read, so it should not allocate.
 const USUAL_BYTES: usize = 32;
 
-/// The client's own path to a value (`messages[2].content[0]`). It is no part of the meaning, so any two are equal.
+/// The path to a value in the client's request, such as `messages[2].content[0]`. It does not affect the request's
+/// meaning, so all paths compare equal.
 #[derive(Default)]
 pub(crate) struct Place(SmallVec<[u8; USUAL_BYTES]>);
 
 impl Place {
-    /// The member `name` of the object here.
+    /// The path to member `name` of this object.
     pub(crate) fn member(&self, name: &str) -> Self {
         let dot: &[u8] = if self.0.is_empty() { b"" } else { b"." };
         self.then([dot, name.as_bytes(), b""])
     }
 
-    /// The element `index` of the list here.
+    /// The path to element `index` of this array.
     pub(crate) fn element(&self, index: usize) -> Self {
         self.then([b"[", itoa::Buffer::new().format(index).as_bytes(), b"]"])
     }
@@ -50,7 +51,7 @@ impl Place {
     }
 }
 
-/// As bytes are copied, all at once.
+/// Copies the bytes in bulk. A derived `Clone` would copy them one by one.
 impl Clone for Place {
     fn clone(&self) -> Self {
         Self(SmallVec::from_slice(&self.0))
@@ -59,7 +60,7 @@ impl Clone for Place {
 
 impl fmt::Display for Place {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(std::str::from_utf8(&self.0).expect("it is made of texts"))
+        f.write_str(std::str::from_utf8(&self.0).expect("a path is built from UTF-8 strings"))
     }
 }
 

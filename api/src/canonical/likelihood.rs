@@ -1,21 +1,21 @@
-//! How likely the words of an answer were, where a client wants to know.
+//! Log probabilities (logprobs) of output tokens.
 
 use super::Place;
 
-/// The wish to be told.
+/// A client's request for logprobs.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Likelihoods {
-    /// How many other tokens are told for each that was chosen.
+    /// The number of alternatives to report for each output token.
     pub(crate) others: u64,
-    /// Where the client said so, for refusals.
+    /// The client's field, for refusals.
     pub(crate) place: Place,
 }
 
-/// One token of the text.
+/// The logprobs of one output token.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Chosen {
     pub(crate) token: Likely,
-    /// The most likely ones in its place, itself among them.
+    /// The most likely tokens at this position, including the chosen one.
     pub(crate) others: Vec<Likely>,
 }
 

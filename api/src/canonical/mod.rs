@@ -1,6 +1,6 @@
-//! What every dialect is translated through: one model of a request, of a reply and of its events.
+//! The canonical model of requests, responses and stream events, through which all dialects are translated.
 //!
-//! Only `Usage` is public: the rest never leaves the crate.
+//! Only `Usage` is public.
 
 mod echo;
 mod event;

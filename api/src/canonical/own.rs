@@ -1,20 +1,20 @@
-//! What one provider's API alone has: see `dialects/own.rs`.
+//! Request fields and tools that only one vendor's API supports.
 
 use super::{Json, Place};
 
-/// One such thing, as its client wrote it.
+/// A vendor-specific field or tool, as the client wrote it.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Own {
     pub(crate) vendor: Vendor,
     pub(crate) kind: OwnKind,
     pub(crate) value: Json,
-    /// For refusals.
+    /// The client's field, for refusals.
     pub(crate) place: Place,
-    /// Whether the answer would be another one without.
+    /// Whether dropping the extension would change the response.
     pub(crate) is_needed: bool,
 }
 
-/// Whose API has it.
+/// The vendor whose API defines an extension.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Vendor {
     Anthropic,
@@ -23,14 +23,14 @@ pub(crate) enum Vendor {
     OpenAi,
 }
 
-/// Where it goes.
+/// Where an extension is placed in the upstream body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum OwnKind {
-    /// Into this field of the body.
+    /// In this top-level field.
     Field(&'static str),
-    /// An object whose members go into Google's `generationConfig`.
+    /// An object whose members are merged into Google's `generationConfig`.
     Settings,
-    /// Among the tools.
+    /// In the list of tools.
     Tool,
 }
 
@@ -46,7 +46,7 @@ impl Vendor {
 }
 
 impl Own {
-    /// Something of Google's that others can do without.
+    /// A Google extension that can be dropped for other vendors.
     pub(crate) fn of_google(kind: OwnKind, value: Json, place: Place) -> Self {
         Self { vendor: Vendor::Google, kind, value, place, is_needed: false }
     }

@@ -1,23 +1,23 @@
-//! A whole answer between dialects.
+//! The canonical form of a complete response.
 
 use super::{Chosen, Image, Usage};
 
-/// One whole answer, read from one dialect, to be written in another.
+/// A complete response, decoded from one dialect to be encoded in another.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Reply {
-    /// The upstream's own id, kept as it is.
+    /// The upstream's ID, unchanged.
     pub(crate) id: String,
     pub(crate) model: String,
-    /// Unix seconds; 0 where the upstream does not say.
+    /// Unix seconds, or 0 if the upstream does not report the time.
     pub(crate) created_s: u64,
     pub(crate) blocks: Vec<Block>,
     pub(crate) stop: Stop,
     pub(crate) usage: Option<Usage>,
-    /// Of the text's tokens in their order, where the client asked for it.
+    /// Logprobs of the text's tokens in order, if the client requested them.
     pub(crate) chosen: Vec<Chosen>,
 }
 
-/// One piece of an answer.
+/// A content block of a response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Block {
     Text(String),
@@ -29,7 +29,7 @@ pub(crate) enum Block {
     RedactedThinking {
         data: String,
     },
-    /// `arguments` should be a JSON object's text; a model that was cut off may have left half of one.
+    /// `arguments` is the text of a JSON object. It can be incomplete if the output was truncated.
     ToolCall {
         id: String,
         name: String,
@@ -37,27 +37,27 @@ pub(crate) enum Block {
     },
 }
 
-/// Why an answer ended.
+/// How a response ended.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Stop {
     pub(crate) reason: StopReason,
-    /// The stop text that ended it, where the upstream tells.
+    /// The stop sequence that matched, if the upstream reports it.
     pub(crate) sequence: Option<String>,
 }
 
-/// Why an answer ended, in one word.
+/// The reason why generation stopped.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum StopReason {
-    /// The model was done.
+    /// The model finished its turn.
     #[default]
     EndTurn,
-    /// One of the client's stop texts came up.
+    /// The model generated one of the client's stop sequences.
     StopSequence,
-    /// The bound on output was reached.
+    /// The output token cap was reached.
     MaxTokens,
-    /// The model's context is full.
+    /// The context window is full.
     ContextWindow,
-    /// The model waits for tools.
+    /// The model is waiting for tool results.
     ToolUse,
     /// The provider or the model declined.
     Refusal,
@@ -66,8 +66,8 @@ pub(crate) enum StopReason {
 }
 
 impl StopReason {
-    /// Some upstreams say `stop` although the answer asks for tools (OpenAI does so when a tool was forced by name);
-    /// clients that act on tools look for the word.
+    /// Changes `EndTurn` to `ToolUse` if the response has tool calls, because clients depend on that reason. Some
+    /// upstreams report `stop` in this case, as OpenAI does when a tool is forced by name.
     pub(crate) fn or_tool_use(self, asked_for_tools: ToolsAsked) -> Self {
         match (self, asked_for_tools) {
             (Self::EndTurn, ToolsAsked::Some) => Self::ToolUse,
@@ -76,7 +76,7 @@ impl StopReason {
     }
 }
 
-/// Whether an answer asked for any tool.
+/// Whether a response contains tool calls.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum ToolsAsked {
     #[default]

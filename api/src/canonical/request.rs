@@ -1,42 +1,42 @@
-//! A model request between dialects: what every chat-like API says, each thing said in one way.
+//! The canonical form of a chat request, with one representation for each feature.
 //!
-//! A field exists here when at least one target can carry it. What only one dialect knows and no other could ever
-//! honour is refused by that dialect's reader, so an encoder never has to guess what it was given. A provider's own fields that a
-//! client of another dialect sends are in `own`, unread.
+//! A field exists here if at least one target supports it. Decoders refuse features that no other dialect can support,
+//! so encoders never have to guess. Vendor-specific fields sent by a client of another dialect are kept unparsed in
+//! `extensions`.
 
 use super::{Echo, ImageOutput, Json, Likelihoods, Own, Place};
 
-/// One request, read from one dialect, to be written in another.
+/// A request, decoded from one dialect to be encoded in another.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Request {
-    /// The name that the client asked for; an encoder writes its target's name instead.
+    /// The model that the client requested. Encoders write the target's model name instead.
     pub(crate) model: String,
     pub(crate) stream: bool,
-    /// In the client's order. System turns stand where the client put them.
+    /// All turns, including system turns, in the client's order.
     pub(crate) turns: Vec<Turn>,
-    /// The client's own bound on output tokens, reasoning included.
+    /// The client's cap on output tokens, including reasoning.
     pub(crate) max_output: Option<u64>,
     pub(crate) sampling: Sampling,
-    /// Texts that end the answer.
+    /// Stop sequences.
     pub(crate) stop: Vec<String>,
     pub(crate) tools: Vec<Tool>,
     pub(crate) tool_choice: Option<ToolChoice>,
-    /// Whether the model may ask for several tools at once; each API's default is yes.
+    /// Whether the model may call several tools in one turn. The default is true in every API.
     pub(crate) parallel_tool_calls: Option<bool>,
     pub(crate) reasoning: Reasoning,
     pub(crate) format: Option<OutputFormat>,
-    /// An opaque name for the end user, for abuse detection at the provider.
+    /// An opaque end-user ID, for abuse detection at the provider.
     pub(crate) user: Option<String>,
     pub(crate) tier: Option<Tier>,
     pub(crate) likelihoods: Option<Likelihoods>,
     pub(crate) image_output: Option<ImageOutput>,
-    /// What one provider's API alone has.
+    /// Vendor-specific fields and tools.
     pub(crate) own: Vec<Own>,
-    /// For the answer; no upstream is told.
+    /// Used to encode the response. Never sent upstream.
     pub(crate) echo: Echo,
 }
 
-/// How the next token is drawn.
+/// Token sampling parameters.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Sampling {
     pub(crate) temperature: Option<f64>,
@@ -44,44 +44,44 @@ pub(crate) struct Sampling {
     pub(crate) top_k: Option<u64>,
     pub(crate) frequency_penalty: Option<f64>,
     pub(crate) presence_penalty: Option<f64>,
-    /// A wish for repeatability; every API that knows it calls it best effort.
+    /// Requests deterministic sampling. Every API that supports it treats it as best effort.
     pub(crate) seed: Option<i64>,
 }
 
-/// Who speaks.
+/// The author of a turn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Role {
     System,
-    /// People, and the tools that answer the model.
+    /// User input and tool results.
     User,
     Assistant,
 }
 
-/// What one party said at once.
+/// One message of a conversation.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Turn {
     pub(crate) role: Role,
     pub(crate) parts: Vec<Part>,
 }
 
-/// One piece of a turn.
+/// A content part of a turn.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Part {
     pub(crate) content: Content,
-    /// Anthropic's `cache_control`, as written.
+    /// Anthropic's `cache_control`, unparsed.
     pub(crate) cache: Option<Json>,
-    /// Where the client wrote it, for refusals.
+    /// The part's location in the client's request, for refusals.
     pub(crate) place: Place,
 }
 
-/// What a part holds.
+/// The content of a part.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Content {
     Text(String),
     Image(Source),
     Document(Document),
     Sound(Sound),
-    /// Unsigned thinking comes from models that do not sign theirs.
+    /// `signature` is `None` for models that do not sign their reasoning.
     Thinking {
         text: String,
         signature: Option<String>,
@@ -102,7 +102,7 @@ pub(crate) enum Content {
     },
 }
 
-/// Something to listen to, in base64.
+/// Base64-encoded audio input.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Sound {
     pub(crate) media_type: String,
@@ -116,7 +116,7 @@ pub(crate) struct Document {
     pub(crate) title: Option<String>,
 }
 
-/// Where an image's or document's bytes are.
+/// The source of an image or document.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Source {
     Base64 {
@@ -124,16 +124,16 @@ pub(crate) enum Source {
         data: String,
     },
     Url(String),
-    /// A document that is plain text.
+    /// A plain-text document.
     Text(String),
 }
 
-/// A function that the model may ask for.
+/// A function that the model may call.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Tool {
     pub(crate) name: String,
     pub(crate) description: Option<String>,
-    /// JSON Schema of the arguments, as written.
+    /// The JSON Schema of the arguments, unparsed.
     pub(crate) schema: Option<Json>,
     /// Arguments must match the schema exactly.
     pub(crate) strict: Option<bool>,
@@ -145,12 +145,12 @@ pub(crate) struct Tool {
 pub(crate) enum ToolChoice {
     Auto,
     None,
-    /// At least one, whichever.
+    /// The model must call at least one tool.
     Required,
     Named(String),
 }
 
-/// How much the model should think before it answers.
+/// Reasoning settings.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Reasoning {
     pub(crate) mode: Option<ReasoningMode>,
@@ -160,8 +160,8 @@ pub(crate) struct Reasoning {
 }
 
 impl Reasoning {
-    /// In OpenAI's words, which have no budgets. A stated effort wins over the mode. Adaptive alone says what absence says there: the
-    /// model decides.
+    /// Converts the settings to an OpenAI effort level, since OpenAI has no token budgets. An explicit effort overrides
+    /// a budget. Adaptive mode alone maps to `None`, which lets the model decide.
     pub(crate) fn in_efforts(&self) -> Option<Effort> {
         match (self.mode, self.effort) {
             (Some(ReasoningMode::Off), _) => Some(Effort::None),
@@ -178,11 +178,11 @@ pub(crate) enum ReasoningMode {
     Off,
     /// At most this many tokens.
     Budget(u64),
-    /// As the model sees fit.
+    /// The model decides how much to reason.
     Adaptive,
 }
 
-/// OpenAI's `reasoning_effort`, and Anthropic's `output_config.effort`. The least comes first.
+/// OpenAI's `reasoning_effort` and Anthropic's `output_config.effort`, in ascending order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Effort {
     None,
@@ -195,7 +195,7 @@ pub(crate) enum Effort {
 }
 
 impl Effort {
-    /// What a budget of tokens stands for. Only the three words that every reasoning model knows.
+    /// Maps a token budget to one of the three levels that every reasoning model supports.
     pub(crate) const fn of_budget(tokens: u64) -> Self {
         match tokens {
             0..=4096 => Self::Low,
@@ -204,7 +204,7 @@ impl Effort {
         }
     }
 
-    /// One of the words that newer models added on top.
+    /// Whether this is one of the higher levels that only newer models support.
     pub(crate) const fn is_above_high(self) -> bool {
         match self {
             Self::None | Self::Minimal | Self::Low | Self::Medium | Self::High => false,
@@ -212,7 +212,7 @@ impl Effort {
         }
     }
 
-    /// Both APIs use the same words.
+    /// The level's name, which is the same in both APIs.
     pub(crate) const fn word(self) -> &'static str {
         match self {
             Self::None => "none",
@@ -225,7 +225,7 @@ impl Effort {
         }
     }
 
-    /// The effort that `word` names.
+    /// Parses the name of a level.
     pub(crate) fn named(word: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|effort| effort.word() == word)
     }
@@ -234,7 +234,7 @@ impl Effort {
         [Self::None, Self::Minimal, Self::Low, Self::Medium, Self::High, Self::Xhigh, Self::Max];
 }
 
-/// What the answer's text must be.
+/// The required format of the response text.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum OutputFormat {
     /// Any JSON object.
@@ -243,7 +243,7 @@ pub(crate) enum OutputFormat {
     JsonSchema(JsonSchema),
 }
 
-/// A schema for the answer.
+/// A JSON Schema for structured output.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct JsonSchema {
     pub(crate) name: Option<String>,
@@ -252,11 +252,11 @@ pub(crate) struct JsonSchema {
     pub(crate) strict: Option<bool>,
 }
 
-/// Capacity that both sides have a word for.
+/// The service tiers that can be translated between dialects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Tier {
-    /// Reserved capacity if there is some, else ordinary.
+    /// Reserved capacity if available, otherwise standard capacity.
     Auto,
-    /// Ordinary capacity only.
+    /// Standard capacity only.
     Standard,
 }

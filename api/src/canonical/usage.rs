@@ -1,20 +1,20 @@
-//! What a model call consumed, in tokens by kind, whoever served it.
+//! Provider-independent token usage of a model call.
 
 /// Tokens by kind. `input` includes cached and cache-creation tokens; `output` includes reasoning.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Usage {
-    /// All tokens read, also those that came from or went into a cache.
+    /// All input tokens, including cache reads and cache writes.
     pub input: u64,
-    /// The part of `input` that a cache served.
+    /// The part of `input` that was read from a cache.
     pub cached_input: u64,
     /// The part of `input` that was written to a cache.
     pub cache_creation_input: u64,
-    /// The part of `cache_creation_input` that is kept for an hour rather than some minutes: it costs more.
+    /// The part of `cache_creation_input` that is cached for an hour instead of minutes, at a higher price.
     pub hour_cache_input: u64,
     /// All tokens produced, reasoning included.
     pub output: u64,
     /// The part of `output` that was reasoning.
     pub reasoning: u64,
-    /// What the provider called the total; `input + output` where it named none.
+    /// The total that the provider reported, or `input + output` if it reported none.
     pub total: u64,
 }

@@ -1,8 +1,9 @@
-//! What the gateway adds to requests in OpenAI's format, and what upstreams say that know no such field.
+//! Tracks the fields that the gateway adds to OpenAI-format requests, and which of them an upstream rejects.
 //!
-//! Many imitate that format, and each refuses other parts of it: Mistral knows neither `stream_options` nor
-//! `max_completion_tokens` (422, `extra_forbidden`; its client's types have neither), Azure's API versions before August 2024
-//! refuse the first, and OpenAI's models that reason refuse `max_tokens`. What was refused once is not added again.
+//! OpenAI-compatible servers reject different fields. Mistral supports neither `stream_options` nor
+//! `max_completion_tokens` (422 `extra_forbidden`; its SDK types have neither). Azure API versions before August 2024
+//! reject `stream_options`, and OpenAI's reasoning models reject `max_tokens`. A field that was rejected once is not
+//! added again.
 
 use http::StatusCode;
 
@@ -11,30 +12,30 @@ use crate::edit::BodyEdits;
 use crate::endpoint::Schema;
 use crate::tokenizer::is_openais;
 
-/// Fields that were added, or that are known to be refused.
+/// A set of fields that the gateway added, or that an upstream is known to reject.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[expect(clippy::struct_excessive_bools, reason = "each is a field of its own")]
+#[expect(clippy::struct_excessive_bools, reason = "one independent flag per request field")]
 pub struct Additions {
-    /// `stream_options`: a stream without it may say no usage.
+    /// `stream_options`, without which a stream may not report usage.
     pub usage_option: bool,
     /// `max_completion_tokens`.
     pub newer_cap: bool,
-    /// `max_tokens` in a chat.
+    /// `max_tokens` in a chat request.
     pub older_cap: bool,
     /// `reasoning_content` of earlier turns.
     pub thoughts: bool,
 }
 
 impl Additions {
-    /// None of them.
+    /// The empty set.
     pub const NONE: Self = Self { usage_option: false, newer_cap: false, older_cap: false, thoughts: false };
 
-    /// Whether there is anything.
+    /// Whether the set contains any field.
     pub fn is_any(self) -> bool {
         self != Self::default()
     }
 
-    /// Both together.
+    /// The union of both sets.
     #[must_use]
     pub const fn and(self, other: Self) -> Self {
         Self {
@@ -45,7 +46,7 @@ impl Additions {
         }
     }
 
-    /// Those that the operator takes out of every body.
+    /// The fields that the operator's body edits remove.
     pub(super) fn taken_out(edits: &BodyEdits) -> Self {
         let is_removed = |name: &str| {
             edits.removed().iter().any(|field| field == name)
@@ -59,7 +60,7 @@ impl Additions {
         }
     }
 
-    /// Those that an upstream's refusal names.
+    /// The fields of this set that an upstream's error response mentions.
     #[must_use]
     pub fn named_in(self, status: StatusCode, body: &[u8]) -> Self {
         if !matches!(status.as_u16(), 400 | 422) {
@@ -70,20 +71,20 @@ impl Additions {
             usage_option: self.usage_option && names("stream_options"),
             newer_cap: self.newer_cap && names("max_completion_tokens"),
             older_cap: self.older_cap && names("max_tokens"),
-            // DeepSeek names it where it is missing.
+            // DeepSeek also mentions this field when it is missing.
             thoughts: self.thoughts && names("reasoning_content") && !names("passed back"),
         }
     }
 
-    /// With what a chat is written where these are refused.
+    /// The fields to use in a chat request, given that the upstream rejects this set.
     pub(crate) fn chat_fields(self, schema: Schema, model: &str) -> ChatFields {
         let thoughts = if self.thoughts { Thoughts::Never } else { Thoughts::of(model) };
         ChatFields { cap: self.cap_field(schema, model), usage_option: !self.usage_option, thoughts }
     }
 
-    /// The field in which a chat's answer is bounded where these are refused; none where both are.
+    /// The field for the output cap, given that the upstream rejects this set. `None` if it rejects both.
     fn cap_field(self, schema: Schema, model: &str) -> Option<CapField> {
-        // Deployments at Azure have any name.
+        // An Azure deployment can have any name.
         let is_openais = schema == Schema::AzureOpenAi || is_openais(model);
         match (is_openais, self.newer_cap, self.older_cap) {
             (_, true, true) => None,

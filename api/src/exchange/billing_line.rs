@@ -13,7 +13,7 @@ use crate::edit::Draft;
 
 const PREFIX: &str = "x-anthropic-billing-header:";
 
-/// Removes it from a request that is being translated.
+/// Removes the line from a request that is being translated.
 pub(super) fn remove_from_turns(turns: &mut [Turn]) {
     for turn in turns.iter_mut().filter(|turn| turn.role == Role::System) {
         turn.parts.retain_mut(|part| {
@@ -23,7 +23,7 @@ pub(super) fn remove_from_turns(turns: &mut [Turn]) {
     }
 }
 
-/// Removes it from a messages request that passes through.
+/// Removes the line from a passthrough Messages request.
 pub(super) fn remove_from_body(draft: &mut Draft) {
     let system = draft.value("system").filter(|system| memmem::find(system, PREFIX.as_bytes()).is_some());
     let Some(Ok(mut system)) = system.map(|system| serde_json::from_slice::<Value>(&system)) else { return };

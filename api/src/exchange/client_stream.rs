@@ -1,4 +1,4 @@
-//! What the gateway itself writes into a client's stream, between two events or before the first.
+//! Keep-alives and errors that the gateway inserts into a client's stream, before or between events.
 
 use bytes::Bytes;
 use serde_json::json;
@@ -45,7 +45,7 @@ impl ClientStream {
         self.wire != Wire::GenerateContent
     }
 
-    /// A whole stream that consists of this error.
+    /// A complete stream that contains only this error.
     pub fn error(self, error: &ApiError, request_id: &str) -> Vec<Bytes> {
         let peek = Peek { as_list: self.as_list, stream: true, ..Peek::default() };
         let mut events = Vec::new();

@@ -1,10 +1,9 @@
-//! Counting costs nothing, and providers that can have a call for it. All of these hold a request for an answer, as the
-//! provider's chat has it, in an envelope of their own: so a client's is opened, translated like any chat, and put into
-//! another.
+//! Translates token counting requests. Each provider's counting API wraps a chat request in its own envelope, so the
+//! client's request is unwrapped, translated like a chat request, and wrapped again.
 //!
 //! ```text
-//! client body ─ open ─▶ chat ─ translate ─▶ chat ─ seal ─▶ upstream body
-//! client body ◀─ write ── tokens ◀─ read ───────────────── upstream body
+//! client body ─ unwrap_chat ─▶ chat ─ translate ─▶ chat ─ wrap_chat ─▶ upstream body
+//! client body ◀─ write ─────── tokens ◀─ read ──────────────────────── upstream body
 //! ```
 
 use bytes::Bytes;
@@ -19,18 +18,18 @@ use crate::providers::gcp_vertex_ai;
 use crate::tokenizer;
 use crate::wire::Wire;
 
-/// One format that counts.
+/// The format of one token counting API.
 pub(super) struct Envelope {
-    /// The format of what is in it.
+    /// The format of the wrapped chat request.
     pub(super) holds: Wire,
     pub(super) open: fn(&Bytes) -> Bytes,
     seal: fn(&Draft, &Target<'_>) -> Bytes,
-    /// Where an answer has the number.
+    /// The response field that contains the token count.
     number: &'static str,
     pub(super) write: fn(u64) -> Value,
 }
 
-/// What of a chat is counted, in each format.
+/// The chat request fields that each counting API accepts.
 const OF_RESPONSES: &[&str] =
     &["model", "input", "instructions", "tools", "tool_choice", "parallel_tool_calls", "reasoning", "text"];
 const OF_MESSAGES: &[&str] =
@@ -39,7 +38,7 @@ const OF_CHAT: &[&str] = &["model", "messages", "tools"];
 const OF_CONTENTS: &[&str] = &["contents", "systemInstruction", "system_instruction", "tools"];
 const OF_CONVERSE: &[&str] = &["messages", "system", "toolConfig"];
 
-/// None: the format does not count.
+/// Returns `None` if `wire` is not a token counting format.
 pub(super) fn envelope(wire: Wire) -> Option<&'static Envelope> {
     match wire {
         Wire::InputTokens => Some(&Envelope {
@@ -61,7 +60,7 @@ pub(super) fn envelope(wire: Wire) -> Option<&'static Envelope> {
             open: open_tokenize,
             seal: |chat, _| only(chat, OF_CHAT),
             number: "count",
-            // How many a model takes is not known here, nor which tokens they are.
+            // The model's context length and the token IDs are not known here.
             write: |tokens| json!({"count": tokens, "max_model_len": 0, "tokens": []}),
         }),
         Wire::CountContents => Some(&Envelope {
@@ -80,7 +79,7 @@ pub(super) fn envelope(wire: Wire) -> Option<&'static Envelope> {
             number: "inputTokens",
             write: |tokens| json!({"inputTokens": tokens}),
         }),
-        // The provider seals it, since it changes what is in it first.
+        // The provider adds the envelope, because it must edit the inner request first.
         Wire::CountInvoke => Some(&Envelope {
             holds: Wire::Messages,
             open: Bytes::clone,
@@ -111,18 +110,19 @@ pub(super) fn envelope(wire: Wire) -> Option<&'static Envelope> {
 }
 
 impl Envelope {
-    /// The number in an answer.
+    /// Reads the token count from a response body.
     pub(super) fn read(&self, answer: &[u8]) -> Option<u64> {
         serde_json::from_slice::<Value>(answer).ok()?[self.number].as_u64()
     }
 }
 
-/// Servers that imitate OpenAI show tokens as vLLM does, if at all; OpenAI counts its own models by a call of its own.
+/// Selects the counting API of an OpenAI backend: `input_tokens` for OpenAI's models, otherwise vLLM's `tokenize`.
 pub(super) fn at_openai(wire: Wire, model: &str) -> Wire {
     if wire == Wire::Tokenize && tokenizer::is_openais(model) { Wire::InputTokens } else { wire }
 }
 
-/// What `wire` is asked for what the client wants to have counted. None: one of the two formats can't be translated.
+/// Translates a counting request from the `client` format to `wire`. Returns `None` if either format cannot be
+/// translated.
 pub(super) fn asked(
     (client, wire): (Wire, Wire),
     body: &Bytes,
@@ -139,7 +139,7 @@ pub(super) fn asked(
     Some(translated.map(|chat| (to.seal)(&Draft::read(chat), target)))
 }
 
-/// An object of those members that are there.
+/// Builds an object that contains only the listed members.
 fn only(object: &Draft, members: &[&str]) -> Bytes {
     let mut out = vec![b'{'];
     for member in members {
@@ -152,7 +152,7 @@ fn only(object: &Draft, members: &[&str]) -> Bytes {
     Bytes::from(out)
 }
 
-/// A text alone is what a user says.
+/// Converts a bare `prompt` to a user message.
 fn open_tokenize(body: &Bytes) -> Bytes {
     let mut chat = Draft::read(only(&Draft::read(body.clone()), &["model", "prompt", "messages", "tools"]));
     if let Some(prompt) = chat.value("prompt") {
@@ -168,7 +168,8 @@ fn open_contents(body: &Bytes) -> Bytes {
     Draft::read(body.clone()).value(WHOLE_REQUEST).unwrap_or_else(|| body.clone())
 }
 
-/// The Gemini API counts more than bare contents only as a whole request, which Vertex AI does not know.
+/// To count more than `contents`, the Gemini API needs a `generateContentRequest`. Vertex AI does not support that
+/// wrapper.
 fn seal_contents(chat: &Draft, target: &Target<'_>) -> Bytes {
     let counted = only(chat, OF_CONTENTS);
     match gcp_vertex_ai::api(target.project, target.prefix) {

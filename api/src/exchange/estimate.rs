@@ -1,5 +1,5 @@
-//! Tokens counted here, where the upstream has no call that counts: an estimate, since only a provider knows what it writes
-//! around texts, what an image takes, and what of it all its own models read as one token.
+//! Estimates token counts locally when the upstream has no counting API. Only the provider knows its chat template,
+//! image costs and tokenizer, so the result is approximate.
 
 use bytes::Bytes;
 use serde_json::{Value, json};
@@ -13,18 +13,18 @@ use crate::error::Untranslatable;
 use crate::tokenizer;
 use crate::wire::Wire;
 
-/// A message's role and borders, and the beginning of the answer, as OpenAI counts them for its own models.
+/// Tokens for a message's role and delimiters, and for the response prefix, as OpenAI counts them.
 const MESSAGE_TOKENS: u64 = 4;
 const PRIMING_TOKENS: u64 = 3;
-/// What is said around a tool, or a call of one.
+/// Overhead of a tool definition or tool call.
 const TOOL_TOKENS: u64 = 8;
-/// An image of a usual size in full detail; a file that is no text counts as one.
+/// A typical high-detail image. Any file that is not text counts as one image.
 const IMAGE_TOKENS: u64 = 765;
 
-/// The answer to a client who wants `body` counted for `model`.
+/// Builds the response to a token counting request from a local estimate for `model`.
 pub fn estimate(endpoint: Endpoint, body: &Bytes, model: &str) -> Result<(Reply, Bytes), Untranslatable> {
     let client = Wire::of(endpoint);
-    let uncounted = || Untranslatable::new(format!("requests to {} can't be counted here", endpoint.path()));
+    let uncounted = || Untranslatable::new(format!("cannot estimate tokens for {}", endpoint.path()));
     let envelope = envelope(client).ok_or_else(uncounted)?;
     let answer = if let Some(text) = text_alone(client, body) {
         let tokens = tokenizer::encode(model, &text);
@@ -39,7 +39,7 @@ pub fn estimate(endpoint: Endpoint, body: &Bytes, model: &str) -> Result<(Reply,
     Ok((reply, Bytes::from(answer.to_string())))
 }
 
-/// A text whose tokens are asked for, not those of a chat around it.
+/// The `prompt` of a `tokenize` request, which is tokenized without a chat template.
 fn text_alone(client: Wire, body: &Bytes) -> Option<String> {
     let prompt = Draft::read(body.clone()).value("prompt").filter(|_| client == Wire::Tokenize)?;
     serde_json::from_slice(&prompt).ok()
@@ -49,7 +49,7 @@ fn tokens(request: &Request, model: &str) -> u64 {
     tokens_by(request, |text| tokenizer::count(model, text))
 }
 
-/// What a request's input comes to at four letters a token: for a client who is shown a figure before anybody has counted.
+/// Estimates input tokens at four bytes per token, for clients that expect usage before the provider reports it.
 pub(super) fn roughly(request: &Request) -> u64 {
     tokens_by(request, |text| text.len() as u64 / 4)
 }
@@ -73,7 +73,7 @@ fn parts(parts: &[Part], count: &impl Fn(&str) -> u64) -> u64 {
     let part = |part: &Part| match &part.content {
         Content::Text(text) | Content::Document(Document { source: Source::Text(text), .. }) => count(text),
         Content::Image(_) | Content::Document(_) | Content::Sound(_) => IMAGE_TOKENS,
-        // Thoughts of earlier turns are not read again.
+        // Reasoning from earlier turns does not count as input.
         Content::Thinking { .. } | Content::RedactedThinking { .. } => 0,
         Content::ToolCall { name, arguments, .. } => TOOL_TOKENS + count(name) + count(arguments),
         Content::ToolResult { parts, .. } => self::parts(parts, count),
@@ -81,14 +81,14 @@ fn parts(parts: &[Part], count: &impl Fn(&str) -> u64) -> u64 {
     parts.iter().map(part).sum()
 }
 
-/// Whether an upstream's no to a client who wants to count means that it has no such call, or not for this model: then the
-/// request is as good as before. `body` is in the client's dialect.
+/// Whether an upstream's error means that it cannot count tokens, in general or for this model, and not that the
+/// request is invalid. `body` is in the client's dialect.
 pub fn cannot_count(status: http::StatusCode, body: &[u8], model: &str) -> bool {
     let answer: Value = serde_json::from_slice(body).unwrap_or_default();
     let message = answer["error"]["message"].as_str().unwrap_or_default();
     match status.as_u16() {
         405 | 501 => true,
-        // Of a model that it does not have it says the name.
+        // A 404 that names the model means that the model does not exist.
         404 => !message.contains(model),
         400 => message.contains("support counting tokens"),
         _ => false,

@@ -1,5 +1,6 @@
-//! A conversation in Anthropic's own words in which other vendors' models spoke: Claude refuses thinking that it has not signed, and
-//! ids of calls with other signs than its own have. All else stays as it is, to the byte: its caches go by that.
+//! Repairs a Messages conversation that includes turns from other vendors' models. Claude rejects thinking blocks that
+//! it did not sign, and tool call IDs with unsupported characters. All other bytes are preserved, because the prompt
+//! cache depends on them.
 
 use std::ops::Range;
 
@@ -13,7 +14,7 @@ use crate::scan::{self, after, skip_space, value_end};
 const SIGNATURE: &[u8] = b"\"signature\"";
 const CALL_ID: &[u8] = b"\"tool_use_id\"";
 
-/// Takes out of a request for Claude what it refuses of others.
+/// Removes foreign thinking blocks from a request to Claude and rewrites invalid tool call IDs.
 pub(super) fn leave_out(draft: &mut Draft, body: &[u8]) {
     if !is_suspect(body) {
         return;
@@ -21,14 +22,14 @@ pub(super) fn leave_out(draft: &mut Draft, body: &[u8]) {
     let Some(messages) = draft.value("messages") else { return };
     let Some(Mended { text, lost_last_thought }) = mended(&messages) else { return };
     draft.set("messages", Bytes::from(text));
-    // Who thinks within a budget wants to see what led to the call that is answered.
+    // With a thinking budget, Claude requires the thinking block that preceded the pending tool call.
     let thinking = draft.value("thinking").unwrap_or_default();
     if lost_last_thought && memmem::find(&thinking, b"\"enabled\"").is_some() {
         draft.remove("thinking");
     }
 }
 
-/// Whether there is anything to look for. Nearly always there is not, and the whole body is read only for this.
+/// A fast check for foreign signatures and IDs, so that most bodies need no parsing.
 fn is_suspect(body: &[u8]) -> bool {
     let is_any = |name: &[u8], is_foreign: fn(&[u8]) -> bool| {
         let values = memmem::find_iter(body, name).filter_map(|at| {
@@ -40,12 +41,12 @@ fn is_suspect(body: &[u8]) -> bool {
     is_any(SIGNATURE, is_foreign_signature) || is_any(CALL_ID, |id| renamed(id).is_some())
 }
 
-/// Signatures of ours have a colon, Claude's have none: see `dialects::sealed`.
+/// Signatures that the gateway encodes contain a colon. Claude's signatures do not.
 fn is_foreign_signature(value: &[u8]) -> bool {
     value == b"\"\"" || value.contains(&b':')
 }
 
-/// An id, with its quotes, as Claude takes it. None: it takes this one.
+/// Rewrites a quoted ID so that Claude accepts it. Returns `None` if the ID is already valid.
 fn renamed(value: &[u8]) -> Option<String> {
     let id: String = serde_json::from_slice(value).ok()?;
     let plain = plain_id(&id);
@@ -55,11 +56,11 @@ fn renamed(value: &[u8]) -> Option<String> {
 #[derive(Debug, PartialEq, Eq)]
 struct Mended {
     text: Vec<u8>,
-    /// The call that the last message answers had thinking before it, and has none now.
+    /// The last message has tool results, and a thinking block was removed from the turn that made those calls.
     lost_last_thought: bool,
 }
 
-/// A list of messages. None: it is fine, or no such list.
+/// Repairs a JSON array of messages. Returns `None` if nothing changes or `text` is not such an array.
 fn mended(text: &[u8]) -> Option<Mended> {
     let mut left: Vec<Vec<u8>> = Vec::new();
     let (mut is_changed, mut lost, mut answers) = (false, false, false);
@@ -97,7 +98,7 @@ fn mended(text: &[u8]) -> Option<Mended> {
             }
         });
         let written: Vec<Vec<u8>> = written.collect();
-        // A message of which nothing is left would be refused.
+        // Claude rejects a message with empty content.
         if !written.is_empty() {
             let content = written.join(&b","[..]);
             left.push([&message[..whole.start], b"[", &content, b"]", &message[whole.end..]].concat());
@@ -107,15 +108,15 @@ fn mended(text: &[u8]) -> Option<Mended> {
     is_changed.then_some(Mended { text, lost_last_thought: lost && answers })
 }
 
-/// What is to be done with a block.
+/// A content block, classified by the repair that it needs.
 #[derive(Debug, PartialEq, Eq)]
 enum Block {
     Fine,
-    /// Thinking that somebody else signed, or nobody.
+    /// A thinking block that is unsigned or signed by another vendor.
     Foreign,
-    /// A call, and where its id has to be another.
+    /// A tool call, with the range and replacement of its ID if the ID is invalid.
     Call(Option<(Range<usize>, String)>),
-    /// The same of what answers one.
+    /// A tool result, with the same ID replacement.
     Answer(Option<(Range<usize>, String)>),
 }
 
@@ -139,7 +140,7 @@ impl Block {
     }
 }
 
-/// Where the elements of the list that begins at `start` stand. None: it is no list.
+/// The byte ranges of the elements of the array at `start`, or `None` if it is not an array.
 fn elements(text: &[u8], start: usize) -> Option<Vec<Range<usize>>> {
     let mut at = skip_space(text, after(text, skip_space(text, start), b'[')?);
     let mut elements = Vec::new();

@@ -1,10 +1,10 @@
-//! An answer's bytes that are kept while they pass, to be read at its end.
+//! Buffers a response body so that it can be parsed when it is complete.
 
 use bytes::Bytes;
 
 use crate::passthrough::ends::LONGEST_TAIL;
 
-/// A body that is read when it is whole; up to a limit.
+/// A response body buffer. Above the size limit, only the end of the body is retained.
 pub(super) struct Kept {
     parts: Vec<Bytes>,
     length: usize,
@@ -16,7 +16,7 @@ impl Kept {
         Self { parts: Vec::new(), length: 0, most }
     }
 
-    /// Keeps the chunk's memory, without a copy.
+    /// Appends a chunk without copying it.
     pub(super) fn keep(&mut self, chunk: &Bytes) {
         self.length += chunk.len();
         self.parts.push(chunk.clone());
@@ -39,7 +39,7 @@ impl Kept {
         self.length > self.most
     }
 
-    /// The whole body, unless it was over the limit.
+    /// Returns the complete body, or `None` if it exceeded the limit.
     pub(super) fn take(&mut self) -> Option<Bytes> {
         let mut parts = (!self.is_over()).then(|| std::mem::take(&mut self.parts))?;
         match parts.len() {

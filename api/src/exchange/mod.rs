@@ -1,4 +1,4 @@
-//! One request's exchange with one upstream: what to send (`prepare`), and how answers are read (`Replies`).
+//! Builds the upstream request (`prepare`) and processes the upstream's response (`ResponseContext`).
 
 mod additions;
 mod billing_line;

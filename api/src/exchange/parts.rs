@@ -1,8 +1,8 @@
-//! A batch of embeddings that is larger than what the upstream takes at once: cut into requests of the client's own format,
-//! which then go the way of any other, and their answers joined.
+//! Splits an embeddings request that exceeds the upstream's batch limits, and joins the responses. Each part is in the
+//! client's format and is processed like any other request.
 //!
-//! How many tokens a text has, only the upstream knows. Two bytes a token is less than nearly any text has, so that a part
-//! rarely turns out too large; then the upstream says so.
+//! Only the upstream knows the exact token count. The estimate of two bytes per token is too high for nearly all text,
+//! so a part is rarely too large. If it is, the upstream returns an error.
 
 use std::fmt::Write as _;
 
@@ -20,14 +20,14 @@ use crate::error::{Malformed, Untranslatable};
 use crate::providers::{gcp_vertex_ai, provider};
 use crate::wire::Wire;
 
-/// As many texts as OpenAI takes of one client, one a call.
+/// OpenAI's max number of inputs per request, in case each input needs its own upstream call.
 const MOST_PARTS: usize = 2_048;
 
 const BYTES_PER_TOKEN: usize = 2;
-/// A text in a list: two quotes and a comma.
+/// The min size of a string in an array: two quotes and a comma.
 const LEAST_BYTES: usize = 3;
 
-/// The bodies that ask `target` for what `body` does. None: it is asked at once.
+/// Splits `body` into requests that fit the limits of `target`. Returns `None` if no split is needed.
 pub fn parts(
     endpoint: Endpoint,
     body: &Bytes,
@@ -39,7 +39,7 @@ pub fn parts(
         return Ok(None);
     }
     let input = Draft::read(body.clone()).value("input").unwrap_or_default();
-    // One text, and what is no list of texts, is for the upstream to take or to refuse. So is a list of numbers.
+    // Anything but an array of inputs, such as one string or one token array, is left for the upstream to validate.
     let Ok(texts) = serde_json::from_slice::<Vec<&RawValue>>(&input) else { return Ok(None) };
     if texts.iter().any(|text| !text.get().starts_with(['"', '['])) {
         return Ok(None);
@@ -47,7 +47,7 @@ pub fn parts(
     let cut = cut(&texts, batch);
     if cut.len() > MOST_PARTS {
         let message = format!(
-            "`input` holds {} texts, which are {} calls of this model: at most {MOST_PARTS} are made.",
+            "`input` has {} texts, which need {} calls to this model; the limit is {MOST_PARTS} calls.",
             texts.len(),
             cut.len()
         );
@@ -71,7 +71,7 @@ fn takes(wire: Wire, target: &Target<'_>) -> Option<Batch> {
     }
 }
 
-/// In order, each as large as it may be.
+/// Groups the texts, in order, into batches that are as large as possible.
 fn cut<'a>(texts: &[&'a RawValue], batch: Batch) -> Vec<Vec<&'a str>> {
     let mut cut: Vec<Vec<&str>> = Vec::new();
     let mut tokens = 0;
@@ -107,14 +107,14 @@ struct Embedding<'a> {
     embedding: &'a RawValue,
 }
 
-/// The answer that the client gets, of those to all parts, in their order: each as it was read, with its body.
+/// Joins the responses to all parts, in order, into one response. Each part is a finished processor and its body.
 pub fn join(parts: &[(Reply, Bytes)]) -> Result<(Reply, Bytes), Malformed> {
     let mut out = String::from(r#"{"object":"list","data":["#);
     let mut model = Value::Null;
     let mut index = 0;
     for (_, body) in parts {
         let unread =
-            |error| Malformed::new(format!("an answer holds no embeddings that can be read: {error}"));
+            |error| Malformed::new(format!("the upstream's embeddings response is invalid: {error}"));
         let mut answer: Answer<'_> = serde_json::from_slice(body).map_err(unread)?;
         answer.data.sort_by_key(|one| one.index);
         for Embedding { embedding, .. } in answer.data {
@@ -125,7 +125,7 @@ pub fn join(parts: &[(Reply, Bytes)]) -> Result<(Reply, Bytes), Malformed> {
         }
         model = answer.model;
     }
-    // One that did not say leaves the sum open.
+    // The total usage is unknown if any part reports none.
     let input =
         parts.iter().try_fold(0, |sum: u64, (reply, _)| Some(sum.saturating_add(reply.seen().usage?.input)));
     let usage = input.map(|input| Usage { input, total: input, ..Usage::default() });

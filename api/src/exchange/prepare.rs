@@ -1,7 +1,7 @@
-//! A client's request as one upstream wants it.
+//! Converts a client's request into the request for one upstream.
 //!
-//! The order of changes: translation, the upstream's model, the operator's edits, and last what metering and budgets
-//! need, which no edit may undo.
+//! Changes apply in this order: translation, the upstream's model name, the operator's edits, and finally the fields
+//! that metering and budgets need, so that no edit can undo them.
 
 use std::borrow::Cow;
 
@@ -25,67 +25,69 @@ use crate::peek::{Peek, gemini, output_cap_fields};
 use crate::providers::{self, Address, Project};
 use crate::wire::Wire;
 
-/// What a request is prepared for.
+/// The upstream and the options for which a request is prepared.
 #[derive(Clone, Copy, Debug)]
 pub struct Target<'a> {
-    /// What the upstream speaks.
+    /// The upstream's API.
     pub schema: Schema,
     /// `schema.version`: Azure's api-version.
     pub version: Option<&'a str>,
-    /// `schema.prefix`: in place of the provider's usual path prefix, with or without slashes around.
+    /// `schema.prefix`: replaces the provider's default path prefix. Leading and trailing slashes are optional.
     pub prefix: Option<&'a str>,
-    /// The project at Google that models are called in, where the backend's credential names one.
+    /// The Google Cloud project, if the backend's credential specifies one.
     pub project: Option<Project<'a>>,
-    /// The model to ask the upstream for.
+    /// The model name to send upstream.
     pub model: &'a str,
     /// The operator's changes to the body.
     pub edits: &'a BodyEdits,
-    /// Write this cap on output tokens into the request, in the upstream's own field (never raising the client's own).
+    /// The output token cap to write into the upstream's cap field. A lower cap from the client is kept.
     pub output_cap: Option<u64>,
-    /// What it is known to have.
+    /// Which OpenAI APIs the upstream is known to support.
     pub has: Has,
-    /// What it is known to refuse of what is added here.
+    /// The added fields that the upstream is known to reject.
     pub refuses: Additions,
-    /// Ask for a stream where the client wants one piece, if its events can be put together: it can be ended.
+    /// Request a stream and aggregate it if the client wants an unstreamed response, so that it can be truncated.
     pub gathers: bool,
 }
 
-/// How much of OpenAI's API an upstream that speaks it has. Many have chat completions only, and nothing tells but a try.
+/// Which APIs an OpenAI-compatible upstream supports. Many have only Chat Completions, which can be detected only by
+/// trying.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Has {
-    /// As far as is known.
+    /// The Responses API is assumed to be supported.
     #[default]
     Responses,
-    /// It did not know them when it was asked.
+    /// An earlier request showed that the Responses API is not supported.
     ChatOnly,
 }
 
-/// What to send.
+/// The request to send upstream.
 #[derive(Clone, Debug)]
 pub struct UpstreamRequest {
     /// Path and query.
     pub path: String,
-    /// Set on top of what the client's headers left.
+    /// Headers to set in addition to the forwarded client headers.
     pub headers: Vec<(HeaderName, HeaderValue)>,
     /// The body.
     pub body: Segments,
-    /// False: client headers of the client's dialect (anthropic-*, openai-*) pass; true: they must be dropped.
+    /// Whether the request was translated. If so, the client's dialect headers (`anthropic-*`, `openai-*`) must be
+    /// dropped.
     pub translated: bool,
-    /// How the answers are read.
+    /// The context for processing the response.
     pub replies: Replies,
-    /// If it says that there is no such path, it may have chat completions: prepare for [`Has::ChatOnly`].
+    /// If the upstream reports that the path does not exist, prepare the request again with `ApiSupport::ChatOnly`.
     pub may_lack: bool,
-    /// What is in the body and not the client's: if the upstream knows no such field, prepare again without it.
+    /// The fields that the gateway added. If the upstream rejects one, prepare the request again without it.
     pub added: Additions,
 }
 
-/// Whether answers to this request can be asked for as a stream and put together: those to one chat in text.
+/// Whether the response can be requested as a stream and aggregated. This applies to chat requests only.
 pub fn can_be_gathered(endpoint: Endpoint, target: &Target<'_>) -> bool {
     let wire = providers::provider(target.schema).wire;
     !endpoint.only_counts() && wire(endpoint).is_some_and(can_gather)
 }
 
-/// The client's own bound on the answer, as far as the upstream keeps to it: in a word that many pass over, it does not.
+/// The client's output cap, if the upstream enforces it. Many upstreams ignore `max_completion_tokens`.
 pub fn own_cap(endpoint: Endpoint, peek: &Peek, target: &Target<'_>) -> Option<u64> {
     let passes = (providers::provider(target.schema).wire)(endpoint) == Some(Wire::ChatCompletions);
     let fields = target.chat_fields();
@@ -93,14 +95,14 @@ pub fn own_cap(endpoint: Endpoint, peek: &Peek, target: &Target<'_>) -> Option<u
     peek.output_cap.filter(|_| !is_passed_over)
 }
 
-/// A body without what only these betas of Anthropic's allow: its backend is not to get them.
+/// Removes the fields that require the given Anthropic betas, for a backend that must not receive those betas.
 pub fn without_betas<'a>(body: &Bytes, betas: impl Iterator<Item = &'a str>) -> Bytes {
     let mut draft = Draft::read(body.clone());
     betas.for_each(|beta| providers::anthropic::leave_out(&mut draft, beta));
     draft.finish().concat()
 }
 
-/// Writes the request that `target` gets for what a client sent to `endpoint`. `peek` is what was read from `body`.
+/// Builds the request to `target` from the client's request to `endpoint`. `peek` must have been read from `body`.
 pub fn prepare(
     endpoint: Endpoint,
     client_headers: &HeaderMap,
@@ -133,27 +135,27 @@ pub fn prepare(
             clean_messages(&mut draft, body, target);
         }
         if gathers && wire != Wire::GenerateContent {
-            draft.set("stream", Bytes::from_static(b"true")); // Gemini's path says it.
+            draft.set("stream", Bytes::from_static(b"true")); // Gemini selects streaming by the path.
         }
         (draft, Echo::default(), Encoding::default())
     };
     let passing = Some(client_headers).filter(|_| !translated);
     let address = Address { client: passing, ..target.address(wire, peek) };
     (provider.body)(&mut draft, &address);
-    // They are for requests that are answered: those that count take no settings.
+    // Token counting requests accept no generation settings, so the edits do not apply to them.
     if !endpoint.only_counts() {
         draft.mutate(target.edits);
     }
-    // What was translated asks for usage and keeps to the cap already, unless something was changed since.
+    // A translated body already requests usage and has the cap, unless it was edited afterwards.
     let mut added = if translated { written_by_us(wire, peek, fields) } else { Additions::default() };
     if !translated || draft.is_changed() {
         if peek.stream && fields.usage_option {
             added.usage_option |= ask_for_usage(&mut draft, wire);
         }
-        // Most clients ask for no more than they may have, and their bodies leave as they came.
+        // Usually the client's cap is low enough, and the body is forwarded unchanged.
         let is_within = |cap| peek.output_cap.is_some_and(|own| own <= cap);
         if let Some(cap) = target.output_cap.filter(|cap| draft.is_changed() || !is_within(*cap)) {
-            // Anthropic's thinking has to fit below it.
+            // Messages requests skip the fast path, because the thinking budget must stay below the cap.
             let is_alone = !draft.is_changed() && !peek.names_output_cap && wire != Wire::Messages;
             let field = if is_alone { missing_cap(wire, fields) } else { None };
             match field {
@@ -188,7 +190,7 @@ fn clean_messages(draft: &mut Draft, body: &[u8], target: &Target<'_>) {
     }
 }
 
-/// What a translated chat has that not all know.
+/// The fields in a translated chat request that some upstreams reject.
 fn written_by_us(wire: Wire, peek: &Peek, fields: ChatFields) -> Additions {
     if wire != Wire::ChatCompletions {
         return Additions::default();
@@ -205,7 +207,7 @@ fn caps_added(wire: Wire, fields: ChatFields) -> Additions {
     Additions { newer_cap: is(CapField::Newer), older_cap: is(CapField::Older), ..Additions::default() }
 }
 
-/// Where a body that has no cap gets one; none where it stands deeper, or where the upstream takes none.
+/// The field in which to add a missing output cap. `None` if the field is nested or the upstream accepts none.
 fn missing_cap(wire: Wire, fields: ChatFields) -> Option<&'static str> {
     if wire == Wire::ChatCompletions {
         return fields.cap.map(CapField::name);
@@ -214,7 +216,7 @@ fn missing_cap(wire: Wire, fields: ChatFields) -> Option<&'static str> {
 }
 
 impl Target<'_> {
-    /// What a chat for it may say.
+    /// The optional fields that a chat request to this target may contain.
     fn chat_fields(&self) -> ChatFields {
         self.refuses.and(Additions::taken_out(self.edits)).chat_fields(self.schema, self.model)
     }
@@ -232,7 +234,7 @@ impl Target<'_> {
     }
 }
 
-/// Forms pass, with the upstream's model and the operator's edits.
+/// Forwards a multipart form with the upstream's model name and the operator's edits.
 fn pass_form(
     (endpoint, form): (Endpoint, &Form),
     client_headers: &HeaderMap,
@@ -250,7 +252,7 @@ fn pass_form(
     let likely = Contents::of_form(endpoint, form, body).likely();
     Ok(UpstreamRequest {
         path: (provider.path)(&address)?,
-        // It names the boundary.
+        // The content type contains the boundary.
         headers: client_headers
             .get(CONTENT_TYPE)
             .map(|form| (CONTENT_TYPE, form.clone()))
@@ -264,7 +266,7 @@ fn pass_form(
     })
 }
 
-/// The format in which the upstream gets what a client sent to `endpoint`.
+/// Selects the upstream wire format for a request to `endpoint`.
 fn carrier(endpoint: Endpoint, body: &Bytes, target: &Target<'_>) -> Result<Wire, Untranslatable> {
     let provider = providers::provider(target.schema);
     let client = Wire::of(endpoint);
@@ -286,7 +288,8 @@ fn carrier(endpoint: Endpoint, body: &Bytes, target: &Target<'_>) -> Result<Wire
     })
 }
 
-/// The body in the upstream's format, and what the request leaves for its answer. None: it can't be translated.
+/// Encodes the body in the upstream's format, with the data needed for the response. Returns `None` if the formats
+/// cannot be translated.
 fn written(
     (client, wire): (Wire, Wire),
     body: &Bytes,
@@ -309,11 +312,11 @@ fn written(
     Some(translated.map(|(body, echo)| (body, echo, Encoding::default())))
 }
 
-/// True for a header that belongs to `dialect` alone and means nothing to another.
+/// Whether a header is specific to `dialect`.
 pub fn belongs_to(dialect: Dialect, header: &HeaderName) -> bool {
     let name = header.as_str();
     match dialect {
-        // Codex tells OpenAI in them who runs it, and where.
+        // Codex uses the `x-codex-` headers to identify its user and environment to OpenAI.
         Dialect::OpenAi => name.starts_with("openai-") || name.starts_with("x-codex-"),
         Dialect::Anthropic => name.starts_with("anthropic-") || name == "x-api-key",
         Dialect::Gemini => name.starts_with("x-goog-"),
@@ -321,7 +324,8 @@ pub fn belongs_to(dialect: Dialect, header: &HeaderName) -> bool {
     }
 }
 
-/// The body, and what the request leaves for its answer. None: one of the two formats can't be translated.
+/// Translates a chat request, and returns the data needed for the response. Returns `None` if either format has no
+/// codec.
 pub(super) fn translate(
     (client, wire): (Wire, Wire),
     body: &Bytes,
@@ -332,7 +336,7 @@ pub(super) fn translate(
     let fields = target.chat_fields();
     let encode = EncodeTarget { model: target.model, output_cap: target.output_cap, fields };
     Some((from.decode_request)(body).and_then(|request| {
-        // Not all bodies say it themselves: some clients' paths do.
+        // Some dialects have the model and the stream flag in the path instead of the body.
         let mut request = Request { model: peek.model.clone(), stream: peek.stream, ..request };
         suit(&mut request, wire, (target.schema, target.model))?;
         if client == Wire::Messages && peek.stream {
@@ -346,13 +350,14 @@ pub(super) fn translate(
 
 fn refused(endpoint: Endpoint, schema: Schema) -> Untranslatable {
     Untranslatable::new(format!(
-        "requests to {} can't be carried by a backend that speaks {}",
+        "requests to {} are not supported by a backend with schema {}",
         endpoint.path(),
         schema.name()
     ))
 }
 
-/// Streams of choices report usage only when asked. Whether something was added.
+/// Sets `stream_options.include_usage`, without which completion streams report no usage. Returns whether the body
+/// changed.
 fn ask_for_usage(draft: &mut Draft, wire: Wire) -> bool {
     if !matches!(wire, Wire::ChatCompletions | Wire::Completions) {
         return false;
@@ -370,7 +375,7 @@ fn ask_for_usage(draft: &mut Draft, wire: Wire) -> bool {
     lacks
 }
 
-/// Lowers each cap that stands in the body, or writes one if none does.
+/// Lowers every output cap in the body to `cap`, or adds one if there is none.
 fn cap_output(draft: &mut Draft, (wire, fields): (Wire, ChatFields), cap: u64) {
     if wire == Wire::GenerateContent {
         return cap_generation(draft, cap);
@@ -380,7 +385,7 @@ fn cap_output(draft: &mut Draft, (wire, fields): (Wire, ChatFields), cap: u64) {
     }
     let Some(endpoint) = wire.endpoint() else { return };
     let is_given = |draft: &Draft, field: &str| draft.value(field).is_some_and(|value| *value != *b"null");
-    // A cap in a word that the upstream may pass over is said in the other one.
+    // Move the cap to `max_tokens` if the upstream may ignore `max_completion_tokens`.
     let own = missing_cap(wire, fields);
     let (newer, older) = (CapField::Newer.name(), CapField::Older.name());
     if wire == Wire::ChatCompletions
@@ -406,7 +411,7 @@ fn cap_output(draft: &mut Draft, (wire, fields): (Wire, ChatFields), cap: u64) {
     }
 }
 
-/// The same below `generationConfig`; both spellings are read at the other end.
+/// Caps the output in Gemini's `generationConfig`. Google accepts both camel case and snake case.
 fn cap_generation(draft: &mut Draft, cap: u64) {
     let field = gemini::spelled(gemini::CONFIG, |name| draft.value(name).is_some());
     let given = draft.value(field).filter(|config| config.first() == Some(&b'{'));
@@ -418,7 +423,7 @@ fn cap_generation(draft: &mut Draft, cap: u64) {
     }
 }
 
-/// Converse has its cap one level down.
+/// Caps the output in the Converse API's `inferenceConfig`.
 fn cap_inference(draft: &mut Draft, cap: u64) {
     let given = draft.value("inferenceConfig").filter(|config| config.first() == Some(&b'{'));
     let mut config = Draft::read(given.unwrap_or_else(|| Bytes::from_static(b"{}")));
@@ -428,14 +433,14 @@ fn cap_inference(draft: &mut Draft, cap: u64) {
     }
 }
 
-/// A value that is no such number is not ours to explain, but must not get past the cap.
+/// Whether `field` exceeds `cap`. A missing or invalid value counts as exceeding it, so it cannot bypass the cap.
 fn is_over(draft: &Draft, field: &str, cap: u64) -> bool {
     let own = draft.value(field).and_then(|value| serde_json::from_slice::<u64>(&value).ok());
     own.is_none_or(|own| own > cap)
 }
 
-/// Anthropic refuses a request whose thinking budget is not below its `max_tokens`, so a lowered cap lowers the budget,
-/// and where the least budget that it takes is too much, there is no room to think.
+/// Lowers the thinking budget below `max_tokens`, as Anthropic requires. Disables thinking if even the min budget does
+/// not fit.
 fn fit_thinking(draft: &mut Draft, max_tokens: u64) {
     const LEAST_BUDGET: u64 = 1024;
     let Some(thinking) = draft.value("thinking") else {

@@ -1,4 +1,4 @@
-//! An upstream's no, in the words of the client's dialect.
+//! Converts an upstream's error response to the client's dialect.
 
 use std::borrow::Cow;
 
@@ -10,14 +10,14 @@ use serde_json::Value;
 use crate::endpoint::Dialect;
 use crate::error::{ApiError, ErrorKind};
 
-/// How much of an answer that is not JSON is passed on.
+/// The max number of characters of a non-JSON error body that are passed to the client.
 const EXCERPT_CHARS: usize = 400;
 
-/// How two of them say that a conversation outgrew the model.
+/// OpenAI's error code and Anthropic's message for an exceeded context window.
 const CONTEXT_OVERFLOW: &str = "context_length_exceeded";
 const PROMPT_TOO_LONG: &str = "prompt is too long";
 
-/// The same in the words of all upstreams, who name no code for it.
+/// Message fragments that indicate an exceeded context window, for upstreams that have no error code for it.
 const OVERFLOWS: [&str; 14] = [
     PROMPT_TOO_LONG,
     "exceed context limit",
@@ -35,14 +35,14 @@ const OVERFLOWS: [&str; 14] = [
     "too many tokens: ",                      // Cohere
 ];
 
-/// What some providers say of the caller's key with a status that blames the request.
+/// Credential and billing errors that some providers report with status 400, and the status that each one means.
 const OF_KEYS: [(&[u8], StatusCode); 3] = [
     (b"API_KEY_INVALID", StatusCode::UNAUTHORIZED), // Gemini
     (b"credit balance is too low", StatusCode::PAYMENT_REQUIRED), // Anthropic
     (b"reached your specified API usage limits", StatusCode::PAYMENT_REQUIRED),
 ];
 
-/// The status that says what an upstream's refusal means.
+/// Corrects the status of an upstream error that reports a credential or billing problem as 400.
 pub fn meant(status: StatusCode, body: &[u8]) -> StatusCode {
     let of_key = || OF_KEYS.iter().find(|(words, _)| memmem::find(body, words).is_some());
     let of_key = if status == StatusCode::BAD_REQUEST { of_key() } else { None };
@@ -54,15 +54,15 @@ pub fn exceeds_context(error: &[u8]) -> bool {
     OVERFLOWS.iter().chain([&CONTEXT_OVERFLOW]).any(|words| memmem::find(error, words.as_bytes()).is_some())
 }
 
-/// Who speaks, and to whom.
+/// The dialects of the upstream and the client.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Between {
-    /// None: it speaks what no client speaks.
+    /// `None` if the upstream's format is not a client dialect.
     pub(super) upstream: Option<Dialect>,
     pub(super) client: Dialect,
 }
 
-/// The body of an error for the client: the upstream's own where the client knows its shape.
+/// Builds the error body for the client. The upstream's body is kept if it is already in the client's format.
 pub(super) fn render(between: Between, status: StatusCode, body: Bytes, request_id: &str) -> Bytes {
     let Ok(answer) = serde_json::from_slice::<Value>(&body) else {
         return not_json(status, &body).render(between.client, request_id);
@@ -71,7 +71,7 @@ pub(super) fn render(between: Between, status: StatusCode, body: Bytes, request_
     if is_known && !hides_overflow(between.client, &answer) {
         return body;
     }
-    // Google wraps the error of what would have been a stream in a list.
+    // For streaming requests, Google wraps the error in an array.
     let answer = answer.get(0).unwrap_or(&answer);
     restated(between.client, status, answer).render(between.client, request_id)
 }
@@ -86,7 +86,7 @@ fn has_shape(dialect: Dialect, answer: &Value) -> bool {
     }
 }
 
-/// Whether it says that the conversation outgrew the model, in words by which this dialect's clients don't know it.
+/// Whether the error reports an exceeded context window in a form that this dialect's clients do not recognize.
 fn hides_overflow(dialect: Dialect, answer: &Value) -> bool {
     let message = answer["error"]["message"].as_str().unwrap_or_default();
     let is_known = match dialect {
@@ -102,14 +102,14 @@ fn is_overflow(message: &str) -> bool {
 }
 
 fn restated(client: Dialect, status: StatusCode, answer: &Value) -> ApiError {
-    let message = message(answer).map_or_else(|| format!("the upstream answered {status}"), Cow::into_owned);
+    let message = message(answer).map_or_else(|| format!("the upstream returned {status}"), Cow::into_owned);
     let code = answer["error"]["code"].as_str().map(str::to_owned);
     let kind = match code.as_deref() {
         Some("insufficient_quota") => ErrorKind::QuotaExhausted,
         _ => ErrorKind::of_status(status),
     };
     let overflow = code.as_deref() == Some(CONTEXT_OVERFLOW) || is_overflow(&message);
-    // Anthropic's clients shorten the conversation when they read these words.
+    // Anthropic's clients compact the conversation when they see this phrase.
     let message = if overflow && client == Dialect::Anthropic && !message.starts_with(PROMPT_TOO_LONG) {
         format!("{PROMPT_TOO_LONG}: {message}")
     } else {
@@ -118,7 +118,7 @@ fn restated(client: Dialect, status: StatusCode, answer: &Value) -> ApiError {
     let code = if overflow {
         Some(CONTEXT_OVERFLOW.to_owned())
     } else if kind == ErrorKind::NotFound && message.starts_with("model:") {
-        // The way in which Anthropic names a model that it does not have.
+        // Anthropic's message for an unknown model.
         Some("model_not_found".to_owned())
     } else {
         code
@@ -127,7 +127,7 @@ fn restated(client: Dialect, status: StatusCode, answer: &Value) -> ApiError {
     ApiError { status, kind, message, code, param }
 }
 
-/// Where the many servers that imitate one of the two put what went wrong.
+/// Extracts the error message from the locations that OpenAI- and Anthropic-compatible servers use.
 fn message(answer: &Value) -> Option<Cow<'_, str>> {
     let error = &answer["error"];
     let places = [&error["message"], error, &answer["message"], &answer["Message"], &answer["detail"]];
@@ -140,7 +140,7 @@ fn message(answer: &Value) -> Option<Cow<'_, str>> {
     texts.map(Cow::Borrowed).or_else(|| details().map(Cow::Owned))
 }
 
-/// What servers made with FastAPI (vLLM, Mistral) say of each field: `[{loc: [body, store], msg: …}]`.
+/// Formats the validation errors of FastAPI servers (vLLM, Mistral): `[{loc: [body, store], msg: …}]`.
 fn details(list: &Value) -> Option<String> {
     let said = list.as_array()?.iter().filter_map(|one| {
         let place = one["loc"].as_array().into_iter().flatten().filter(|step| *step != "body");
@@ -157,9 +157,9 @@ fn not_json(status: StatusCode, body: &[u8]) -> ApiError {
     let text = String::from_utf8_lossy(body);
     let text = text.trim();
     let message = match text.char_indices().nth(EXCERPT_CHARS) {
-        _ if text.is_empty() => format!("the upstream answered {status} without a body"),
-        Some((end, _)) => format!("the upstream answered {status}: {}…", &text[..end]),
-        None => format!("the upstream answered {status}: {text}"),
+        _ if text.is_empty() => format!("the upstream returned {status} without a body"),
+        Some((end, _)) => format!("the upstream returned {status}: {}…", &text[..end]),
+        None => format!("the upstream returned {status}: {text}"),
     };
     ApiError { status, kind: ErrorKind::of_status(status), message, code: None, param: None }
 }
@@ -182,15 +182,15 @@ mod tests {
             (Some(OpenAi),    OpenAi,    401, r#"{"statusCode":401,"message":"no"}"#,                         r#"{"error":{"message":"no","type":"authentication_error","param":null,"code":"invalid_api_key"}}"#), // not the shape
             (Some(OpenAi),    OpenAi,    422, r#"{"detail":"bad"}"#,                                          r#"{"error":{"message":"bad","type":"invalid_request_error","param":null,"code":null}}"#),
             (Some(OpenAi),    OpenAi,    400, r#"{"error":"bad"}"#,                                           r#"{"error":{"message":"bad","type":"invalid_request_error","param":null,"code":null}}"#),
-            (Some(OpenAi),    OpenAi,    500, "[]",                                                           r#"{"error":{"message":"the upstream answered 500 Internal Server Error","type":"server_error","param":null,"code":"upstream_error"}}"#),
-            (Some(OpenAi),    OpenAi,    502, "<h1>Bad \"Gateway\"</h1>",                                     r#"{"error":{"message":"the upstream answered 502 Bad Gateway: <h1>Bad \"Gateway\"</h1>","type":"server_error","param":null,"code":"upstream_error"}}"#),
-            (Some(OpenAi),    OpenAi,    502, "",                                                             r#"{"error":{"message":"the upstream answered 502 Bad Gateway without a body","type":"server_error","param":null,"code":"upstream_error"}}"#),
+            (Some(OpenAi),    OpenAi,    500, "[]",                                                           r#"{"error":{"message":"the upstream returned 500 Internal Server Error","type":"server_error","param":null,"code":"upstream_error"}}"#),
+            (Some(OpenAi),    OpenAi,    502, "<h1>Bad \"Gateway\"</h1>",                                     r#"{"error":{"message":"the upstream returned 502 Bad Gateway: <h1>Bad \"Gateway\"</h1>","type":"server_error","param":null,"code":"upstream_error"}}"#),
+            (Some(OpenAi),    OpenAi,    502, "",                                                             r#"{"error":{"message":"the upstream returned 502 Bad Gateway without a body","type":"server_error","param":null,"code":"upstream_error"}}"#),
             (Some(OpenAi),    Anthropic, 429, r#"{"error":{"message":"broke","code":"insufficient_quota"}}"#, r#"{"type":"error","error":{"type":"rate_limit_error","message":"broke"},"request_id":"r"}"#),
             (Some(OpenAi),    Anthropic, 413, r#"{"error":{"message":"big"}}"#,                               r#"{"type":"error","error":{"type":"request_too_large","message":"big"},"request_id":"r"}"#),
             (Some(Anthropic), OpenAi,    529, r#"{"type":"error","error":{"type":"overloaded_error","message":"o"}}"#, r#"{"error":{"message":"o","type":"server_error","param":null,"code":"overloaded"}}"#),
             (Some(OpenAi),    Anthropic, 400, r#"{"error":{"message":"max is 8192","param":"messages","code":"context_length_exceeded"}}"#, r#"{"type":"error","error":{"type":"invalid_request_error","message":"prompt is too long: max is 8192"},"request_id":"r"}"#),
             (Some(Anthropic), OpenAi,    400, r#"{"type":"error","error":{"type":"invalid_request_error","message":"prompt is too long: 9 tokens > 8 maximum"}}"#, r#"{"error":{"message":"prompt is too long: 9 tokens > 8 maximum","type":"invalid_request_error","param":null,"code":"context_length_exceeded"}}"#),
-            (Some(OpenAi),    Anthropic, 429, "Too Many Requests",                                            r#"{"type":"error","error":{"type":"rate_limit_error","message":"the upstream answered 429 Too Many Requests: Too Many Requests"},"request_id":"r"}"#),
+            (Some(OpenAi),    Anthropic, 429, "Too Many Requests",                                            r#"{"type":"error","error":{"type":"rate_limit_error","message":"the upstream returned 429 Too Many Requests: Too Many Requests"},"request_id":"r"}"#),
             (Some(Anthropic), OpenAi,    404, r#"{"type":"error","error":{"type":"not_found_error","message":"model: x"}}"#, r#"{"error":{"message":"model: x","type":"invalid_request_error","param":null,"code":"model_not_found"}}"#),
             (None,            OpenAi,    400, r#"{"message":"Input is too long for requested model."}"#,     r#"{"error":{"message":"Input is too long for requested model.","type":"invalid_request_error","param":null,"code":"context_length_exceeded"}}"#),
             (None,            Anthropic, 400, r#"{"message":"Input is too long for requested model."}"#,     r#"{"type":"error","error":{"type":"invalid_request_error","message":"prompt is too long: Input is too long for requested model."},"request_id":"r"}"#),

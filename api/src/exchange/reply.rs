@@ -1,4 +1,4 @@
-//! How one answer is read while it passes, and how it ends in every case.
+//! Processes an upstream response chunk by chunk, and ends it on success, failure or truncation.
 
 mod collected;
 
@@ -29,57 +29,57 @@ use crate::peek::Peek;
 use crate::seen::Seen;
 use crate::wire::Wire;
 
-/// The largest unstreamed answer that is kept to be read at its end.
+/// The max size of an unstreamed response that is buffered for parsing.
 const KEPT_LIMIT_BYTES: usize = 64 * 1024 * 1024;
 
-/// How answers to one UpstreamRequest are read. Cheap to clone.
+/// Everything needed to process the response to one `UpstreamRequest`. Cheap to clone.
 #[derive(Clone, Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "answers to separate questions, not one state")]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub struct Replies {
     client: Wire,
     upstream: Wire,
     asks_usage: bool,
     now_s: u64,
-    /// The id and model of an answer whose upstream names none.
+    /// The response ID and model to use if the upstream reports none.
     id: String,
     model: String,
-    /// What the request left for its answer.
+    /// Request data needed to encode the response.
     echo: Arc<Echo>,
-    /// How the client wants vectors.
+    /// The embedding encoding that the client requested.
     encoding: Encoding,
-    /// What the answer's headers say that the request's input was.
+    /// The input token count from the response headers.
     input_tokens: Option<u64>,
     likely: Option<Likely>,
     as_list: bool,
-    /// Events are put together: the client wants one piece.
+    /// Stream events are aggregated, because the client wants an unstreamed response.
     gathers: bool,
-    /// The upstream was asked for events.
+    /// A stream was requested from the upstream.
     wants_stream: bool,
 }
 
-/// What becomes of an answer.
+/// How a response is delivered to the client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
-    /// Bytes leave as they came, length kept.
+    /// The body is forwarded unchanged and keeps its length.
     Pass,
-    /// Nothing can be said before the end: collect, then finish.
+    /// The body is buffered and translated when it is complete.
     Collect,
-    /// Nothing is said before the end, but what comes is counted, and can be ended.
+    /// Stream events are metered and aggregated into one body, which can be truncated.
     Gather,
-    /// Events leave as they come.
+    /// Events are forwarded as they arrive.
     Stream,
 }
 
-/// One answer on its way to the client.
+/// Meters and, if needed, translates one response on its way to the client.
 pub struct Reply {
     replies: Replies,
-    /// Turns the upstream's frames into events first.
+    /// Converts Bedrock's binary frames to server-sent events first.
     frames: Option<BedrockEvents>,
     body: Body,
-    /// Writes what leaves as a list, where the client wants one.
+    /// Encodes the output as a JSON array, if the client requested that.
     list: Option<JsonList>,
     seen: Seen,
-    /// The client has its end of the stream: nothing may follow.
+    /// The response to the client has ended, so nothing more may be sent.
     over: bool,
 }
 
@@ -110,67 +110,67 @@ impl Replies {
         }
     }
 
-    /// Whether the upstream was asked for a stream: some answer in one piece all the same.
+    /// Whether a stream was requested. Some upstreams still send an unstreamed response.
     pub fn wants_stream(&self) -> bool {
         self.wants_stream
     }
 
-    /// The model that is asked.
+    /// Sets the requested model.
     pub(super) fn by(self, model: &str) -> Self {
         Self { model: model.to_owned(), ..self }
     }
 
-    /// With what the request left for its answer.
+    /// Sets the request data needed to encode the response.
     pub(super) fn echoing(self, echo: Echo) -> Self {
         Self { echo: Arc::new(echo), ..self }
     }
 
-    /// How the client wants vectors.
+    /// Sets the embedding encoding.
     pub(super) fn vectors_as(self, encoding: Encoding) -> Self {
         Self { encoding, ..self }
     }
 
-    /// Takes note of what the answer's headers say: Amazon counts the input of some models only there.
+    /// Reads the response headers. For some models, Bedrock reports input tokens only there.
     #[must_use]
     pub fn headed(self, headers: &HeaderMap) -> Self {
         let count = headers.get("x-amzn-bedrock-input-token-count").and_then(|count| count.to_str().ok());
         Self { input_tokens: count.and_then(|count| count.parse().ok()), ..self }
     }
 
-    /// How the upstream is asked, and how the client wants its stream.
+    /// Sets whether the upstream streams, and the client's stream format.
     pub(super) fn framed(self, peek: &Peek) -> Self {
         Self { as_list: peek.as_list, wants_stream: peek.stream, ..self }
     }
 
-    /// Whether the upstream was asked for a stream that the client does not want.
+    /// Sets whether the upstream's stream is aggregated into one response.
     pub(super) fn gathering(self, gathers: bool) -> Self {
         Self { gathers, ..self }
     }
 
-    /// What it comes to if nobody counts.
+    /// Sets the usage estimate that applies if the provider reports none.
     pub(super) fn likely(self, likely: Option<Likely>) -> Self {
         Self { likely, ..self }
     }
 
-    /// The time that goes into answers which carry one, where the upstream sends none: seconds since 1970.
+    /// Sets the creation time, in Unix seconds, to use if the upstream reports none.
     #[must_use]
     pub fn at(self, now_s: u64) -> Self {
         Self { now_s, ..self }
     }
 
-    /// The id of answers whose upstream sends none.
+    /// Sets the response ID to use if the upstream reports none.
     #[must_use]
     pub fn named(self, id: &str) -> Self {
         Self { id: id.to_owned(), ..self }
     }
 
-    /// An answer that was made here, and is whole.
+    /// A finished processor for a response that the gateway built itself.
     pub(super) fn made(&self, seen: Seen) -> Reply {
         let body = Body::Collect(Kept::up_to(0));
         Reply { replies: self.clone(), frames: None, list: None, body, seen, over: true }
     }
 
-    /// A successful answer of this content type begins.
+    /// Starts processing a successful response with this content type.
     pub fn begin_as(&self, content_type: &str) -> Reply {
         match Framing::of(content_type) {
             None => self.begin(false),
@@ -181,7 +181,7 @@ impl Replies {
         }
     }
 
-    /// A successful answer begins. `streaming`: its content type is text/event-stream.
+    /// Starts processing a successful response. `streaming` means that its content type is `text/event-stream`.
     pub fn begin(&self, streaming: bool) -> Reply {
         let body = match streaming {
             true if self.gathers => Gather::new(self.upstream).map(|gather| Body::Gather(Box::new(gather))),
@@ -190,7 +190,7 @@ impl Replies {
         };
         let body = body.unwrap_or_else(|| {
             if self.client == self.upstream {
-                // Nothing in sound says what it cost.
+                // An audio body contains no usage, so it is not buffered.
                 let most = if self.upstream == Wire::Speech { 0 } else { KEPT_LIMIT_BYTES };
                 Body::Pass(Kept::up_to(most))
             } else {
@@ -204,16 +204,16 @@ impl Replies {
         Reply { replies: self.clone(), frames: None, body, list, seen, over: false }
     }
 
-    /// An upstream's error, in the client's dialect; same dialect and JSON: the body untouched. Not JSON: wrapped.
-    /// `status` is kept.
-    #[expect(clippy::missing_panics_doc, reason = "it can't: what a client speaks is an endpoint's")]
+    /// Converts an upstream's error body to the client's dialect, keeping `status`. JSON in the client's dialect is
+    /// returned unchanged, and a body that is not JSON is wrapped.
+    #[expect(clippy::missing_panics_doc, reason = "every client format has a dialect")]
     pub fn error(&self, status: StatusCode, body: Bytes, request_id: &str) -> Bytes {
-        let client = self.client.dialect().expect("what a client speaks is an endpoint's");
+        let client = self.client.dialect().expect("every client format has a dialect");
         let between = Between { upstream: self.upstream.dialect(), client };
         refusal::render(between, status, body, request_id)
     }
 
-    /// None: this format has no streams.
+    /// Returns `None` if the format does not support streaming.
     fn stream(&self) -> Option<Body> {
         if self.client == self.upstream {
             return Some(Body::Stream(PassStream::new(self.watch(self.client)?)));
@@ -257,7 +257,7 @@ impl Replies {
 }
 
 impl Reply {
-    /// What becomes of this answer; it stays so.
+    /// How this response is delivered. The mode never changes.
     pub fn mode(&self) -> Mode {
         match self.body {
             Body::Pass(_) => Mode::Pass,
@@ -267,7 +267,7 @@ impl Reply {
         }
     }
 
-    /// The content type of the events that leave; None: they are none, and it is the upstream's.
+    /// The content type for the client, or `None` to keep the upstream's.
     pub fn content_type(&self) -> Option<&'static str> {
         match self.mode() {
             Mode::Pass | Mode::Collect => None,
@@ -282,23 +282,23 @@ impl Reply {
         (self.mode() == Mode::Stream).then_some(stream)
     }
 
-    /// Takes a chunk cut anywhere; pushes what the client should get now. A malformed upstream stream is an Err: call
-    /// fail() then.
+    /// Processes a chunk with arbitrary boundaries and pushes the output for the client. If the upstream's data is
+    /// malformed, returns an error, after which the caller must call `fail`.
     pub fn feed(&mut self, chunk: Bytes, out: &mut Vec<Bytes>) -> Result<(), Malformed> {
         self.listed(out, |reply, out| reply.feed_events(chunk, out))
     }
 
-    /// The upstream ended its body cleanly. A stream without its terminal event is an Err (truncated): call fail()
-    /// then.
+    /// Handles the end of the upstream's body. If a stream lacks its terminal event, returns an error, after which the
+    /// caller must call `fail`.
     pub fn finish(&mut self, out: &mut Vec<Bytes>) -> Result<(), Malformed> {
         self.listed(out, Self::finish_events)?;
         self.close(out);
         Ok(())
     }
 
-    /// Ends a begun stream with the client protocol's error event. Never a tidy end. Pushes nothing where the client
-    /// has been told the end already, or where there is no stream: what did not begin is answered with
-    /// `ApiError::render`, and a body that passed in part can only be broken off.
+    /// Ends a started stream with an error event in the client's protocol. Pushes nothing if the stream has already
+    /// ended or the response is not streamed. In that case, use `ApiError::render` if nothing has been sent, and abort
+    /// a partly sent body.
     pub fn fail(&mut self, error: &ApiError, request_id: &str, out: &mut Vec<Bytes>) {
         let _no_event_is_too_large = self.listed(out, |reply, out| {
             reply.fail_events(error, request_id, out);
@@ -307,8 +307,8 @@ impl Reply {
         self.close(out);
     }
 
-    /// Ends a begun stream tidily before the upstream did (budget landed): finish reason `length` and its peers, usage
-    /// event if asked.
+    /// Ends a started stream early because its budget is exhausted. Sends finish reason `length` or the dialect's
+    /// equivalent, and a usage event if the client requested one.
     pub fn land(&mut self, usage: &Usage, out: &mut Vec<Bytes>) {
         let _no_event_is_too_large = self.listed(out, |reply, out| {
             reply.land_events(usage, out);
@@ -317,12 +317,12 @@ impl Reply {
         self.close(out);
     }
 
-    /// What passed so far.
+    /// Usage and progress of the response so far.
     pub fn seen(&self) -> &Seen {
         &self.seen
     }
 
-    /// Whatever `write` pushes leaves as the client wants it.
+    /// Calls `write` and converts its events to JSON array elements if the client requested that format.
     fn listed(
         &mut self,
         out: &mut Vec<Bytes>,
@@ -355,7 +355,7 @@ impl Reply {
         if !events.is_empty() {
             self.take(Bytes::from(events), out)?;
         }
-        // Once the client has its end, what else comes is not for it.
+        // Framing errors after the terminal event do not affect the client.
         if self.seen.complete || self.seen.failed { Ok(()) } else { whole }
     }
 
@@ -412,7 +412,7 @@ impl Reply {
         let event = match &mut self.body {
             Body::Pass(_) | Body::Collect(_) | Body::Gather(_) => None,
             Body::Stream(stream) => Some(stream.watch().error(error, request_id)),
-            // Its events are numbered.
+            // Responses API events have sequence numbers, which the encoder tracks.
             Body::Translate(stream) if self.replies.client == Wire::Responses => Some(stream.fail(error)),
             Body::Translate(_) => {
                 self.replies.watch(self.replies.client).map(|watch| watch.error(error, request_id))
@@ -431,7 +431,7 @@ impl Reply {
             Body::Pass(_) | Body::Collect(_) => {}
             Body::Gather(gather) => {
                 let landed = gather.land(usage, &mut self.seen).and_then(|()| gather.finish(&mut self.seen));
-                // The provider's own last word is not there: nobody may take this for it.
+                // The provider's final usage has not arrived, so the response must not count as complete.
                 self.seen.complete = false;
                 out.extend(landed.and_then(|body| self.replies.gathered(body)).ok());
             }
@@ -442,7 +442,5 @@ impl Reply {
 }
 
 fn too_large() -> Malformed {
-    Malformed::new(format!(
-        "the upstream's answer is larger than the {KEPT_LIMIT_BYTES} bytes that are taken"
-    ))
+    Malformed::new(format!("the upstream's response exceeds the limit of {KEPT_LIMIT_BYTES} bytes"))
 }

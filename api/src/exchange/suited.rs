@@ -1,21 +1,21 @@
-//! A request made to suit who gets it, before it is written: what its client, or another model earlier in the conversation, named
-//! or ordered as this API refuses it.
+//! Adapts a canonical request to the target's restrictions before it is encoded. The client, or another model earlier
+//! in the conversation, may have used names or an order that the target rejects.
 //!
-//! | what | who refuses it |
+//! | Input | Rejected by |
 //! | --- | --- |
-//! | ids of calls with other signs than letters, digits, `_` and `-`, or longer than 64 | Anthropic, Bedrock |
-//! | ids of calls over 40 letters | OpenAI |
-//! | ids of calls that are not 9 letters and digits | Mistral |
-//! | names of tools with other signs, or over 64 letters | OpenAI, Bedrock, Gemini |
-//! | anything between tool calls and their results | all but the Responses API |
-//! | system messages after the first message | Gemini, Bedrock, older Claude models, the templates of Qwen and others, which are in servers for open models |
-//! | an assistant's message as the last one | Claude from 4.6 on |
-//! | schemas for answers and strict tools, in part | Claude |
-//! | strict tools whose schema leaves something open | OpenAI |
-//! | JSON that is asked for and not spoken of | nobody, but Cohere's models may write on without end |
-//! | calls and their results where the request has no tools | Bedrock's Converse |
+//! | tool call IDs with characters other than letters, digits, `_` and `-`, or longer than 64 | Anthropic, Bedrock |
+//! | tool call IDs longer than 40 characters | OpenAI |
+//! | tool call IDs that are not exactly 9 letters and digits | Mistral |
+//! | tool names with other characters, or longer than 64 | OpenAI, Bedrock, Gemini |
+//! | anything between tool calls and their results | all except the Responses API |
+//! | system messages after the first message | Gemini, Bedrock, older Claude models, chat templates such as Qwen's |
+//! | a final assistant message | Claude 4.6 and later |
+//! | some features of output schemas and strict tool schemas | Claude |
+//! | strict tools whose schema is not closed | OpenAI |
+//! | JSON output that the prompt does not mention | none, but Cohere's models may never stop generating |
+//! | tool calls and results in a request without tools | Bedrock's Converse |
 //!
-//! Answers call tools by the client's own names again.
+//! The client's tool names are restored in the response.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -30,33 +30,34 @@ use crate::error::Untranslatable;
 use crate::tokenizer::is_openais;
 use crate::wire::Wire;
 
-/// Of `FunctionObject` at OpenAI, `ToolName` at Bedrock.
+/// The max length of a tool name: `FunctionObject` at OpenAI, `ToolName` at Bedrock.
 const MOST_OF_NAME: usize = 64;
 
 /// The minimum of `max_output_tokens` in OpenAI's API description. Clients probe a model with `max_tokens: 1`.
 const MIN_RESPONSES_OUTPUT_TOKENS: u64 = 16;
 
-/// What becomes of an id that is not taken: as much of it as there is room for, and a number that tells it from others.
+/// The ID format that a target accepts. An invalid ID is replaced by as much of its start as fits, followed by its
+/// hash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Ids {
     /// Letters, digits, `_` and `-`.
     Plain { most: usize },
-    /// Any signs.
+    /// Any characters.
     Short { most: usize },
-    /// Letters and digits, so many.
+    /// Exactly this many letters and digits.
     Exactly(usize),
-    /// Any.
+    /// No restrictions.
     Free,
 }
 
-/// Makes the request suit a model behind an API. What the client's tools are called there is left for the answer.
+/// Adapts the request to a model and API. Records renamed tools in `request.echo` for the response.
 pub(super) fn suit(
     request: &mut Request,
     wire: Wire,
     (schema, model): (Schema, &str),
 ) -> Result<(), Untranslatable> {
     let is_chat = wire == Wire::ChatCompletions;
-    // Deployments at Azure have any name.
+    // An Azure deployment can have any name.
     let is_openais = is_openais(model) || schema == Schema::AzureOpenAi;
     let ids = if matches!(wire, Wire::Messages | Wire::Converse) {
         Ids::Plain { most: 64 }
@@ -68,7 +69,7 @@ pub(super) fn suit(
         Ids::Free
     };
     rename_calls(&mut request.turns, ids);
-    // Anthropic takes twice as many letters.
+    // Anthropic allows names twice as long.
     let most = if wire == Wire::Messages { 2 * MOST_OF_NAME } else { MOST_OF_NAME };
     rename_tools(request, most);
     billing_line::remove_from_turns(&mut request.turns);
@@ -91,7 +92,7 @@ pub(super) fn suit(
         speak_of_json(&mut request.turns);
     }
     if wire == Wire::Converse && !can_say_none(model) && request.tool_choice == Some(ToolChoice::None) {
-        request.tools.clear(); // Who has none can't call any.
+        request.tools.clear(); // Removing the tools prevents tool calls.
     }
     if wire == Wire::Converse && !accepts_result_images(model) {
         turn_order::lift_result_images(&mut request.turns);
@@ -108,14 +109,14 @@ pub(super) fn suit(
     Ok(())
 }
 
-/// Mistral's own names of its models.
+/// Whether the name belongs to a Mistral model family.
 fn is_mistrals(model: &str) -> bool {
     ["mistral", "magistral", "ministral", "codestral", "devstral", "pixtral"]
         .iter()
         .any(|name| model.contains(name))
 }
 
-/// An id as Anthropic takes it.
+/// Converts an ID to a form that Anthropic accepts.
 pub(super) fn plain_id(id: &str) -> Cow<'_, str> {
     Ids::Plain { most: 64 }.of(id)
 }
@@ -148,7 +149,8 @@ fn is_plain(sign: char) -> bool {
     sign.is_ascii_alphanumeric() || matches!(sign, '_' | '-')
 }
 
-/// A text's number in 12 letters and digits, the same on every node and in every release: caches at providers go by it (FNV-1a).
+/// Hashes a string to 12 letters and digits with FNV-1a. The result must be the same on every node and in every
+/// release, because providers' prompt caches depend on it.
 fn number(text: &str) -> String {
     const LETTERS: &[u8; 36] = b"0123456789abcdefghijklmnopqrstuvwxyz";
     let hash = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
@@ -193,7 +195,8 @@ fn rename_tools(request: &mut Request, most: usize) {
     request.echo.names = own;
 }
 
-/// "Otherwise the model may end up getting stuck", says the package `cohere` of `response_format`.
+/// Adds an instruction to generate JSON. "Otherwise the model may end up getting stuck", according to the `cohere`
+/// package's documentation of `response_format`.
 fn speak_of_json(turns: &mut Vec<Turn>) {
     let is_told = |part: &Part| matches!(&part.content, Content::Text(text) if text.contains("JSON") || text.contains("json"));
     // Only the opening turns decide, so that a later one does not change the cached prefix.
@@ -206,7 +209,7 @@ fn speak_of_json(turns: &mut Vec<Turn>) {
     }
 }
 
-/// The model is asked in words to continue what it has begun.
+/// If the last turn is the assistant's, appends a user turn that asks the model to continue.
 fn ask_to_go_on(turns: &mut Vec<Turn>) {
     let last = turns.iter().rfind(|turn| turn.role != Role::System);
     if last.is_some_and(|last| last.role == Role::Assistant) {
@@ -216,7 +219,7 @@ fn ask_to_go_on(turns: &mut Vec<Turn>) {
     }
 }
 
-/// Calls and results as texts: whoever gives no tools wants none to be called.
+/// Rewrites tool calls and results as text, for a request that defines no tools and so expects no calls.
 fn tell_of_calls(turns: &mut [Turn]) {
     for turn in turns {
         let parts = std::mem::take(&mut turn.parts);

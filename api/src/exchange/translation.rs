@@ -1,4 +1,4 @@
-//! A stream on its way from one format to another: events are read, and written as the client's.
+//! Translates a stream by decoding the upstream's events and encoding them in the client's format.
 
 use std::sync::Arc;
 
@@ -13,25 +13,25 @@ use crate::searches;
 use crate::seen::Seen;
 use crate::wire::Wire;
 
-/// One stream on its way through.
+/// The translation state of one stream.
 pub(super) struct TranslatedStream {
     upstream: Wire,
     splitter: Splitter,
-    /// The upstream has said why the answer ended.
+    /// The upstream has sent a stop reason.
     stopped: bool,
     decoder: Box<dyn EventDecoder + Send>,
     encoder: Box<dyn EventEncoder + Send>,
-    /// Emptied after each event; kept for its room.
+    /// A scratch buffer that is reused for every event.
     events: Vec<Event>,
-    /// Of the answer, where the upstream sends none.
+    /// The response ID and model to use if the upstream reports none.
     id: String,
     model: String,
-    /// What the request left for its answer.
+    /// Request data needed to encode the response.
     echo: Arc<Echo>,
 }
 
 impl TranslatedStream {
-    /// None: one of the two can't be translated.
+    /// Returns `None` if either format has no codec.
     pub(super) fn new(upstream: Wire, client: Wire, options: &EncoderOptions) -> Option<Self> {
         Some(Self {
             upstream,
@@ -46,7 +46,7 @@ impl TranslatedStream {
         })
     }
 
-    /// The id and model of an answer whose upstream names none.
+    /// Sets the response ID and model to use if the upstream reports none.
     pub(super) fn named(self, id: &str, model: &str) -> Self {
         Self { id: id.to_owned(), model: model.to_owned(), ..self }
     }
@@ -57,7 +57,7 @@ impl TranslatedStream {
         seen: &mut Seen,
         out: &mut Vec<Bytes>,
     ) -> Result<(), Malformed> {
-        // Formats differ in length, but not by more.
+        // Translated events are rarely more than twice as long.
         let mut text = Vec::with_capacity(2 * chunk.len());
         let read = self.read(chunk, seen, &mut text);
         if !text.is_empty() {
@@ -66,9 +66,9 @@ impl TranslatedStream {
         read
     }
 
-    /// The upstream has ended its body.
+    /// Handles the end of the upstream's body.
     pub(super) fn finish(&mut self, seen: &mut Seen, out: &mut Vec<Bytes>) -> Result<(), Malformed> {
-        // Blank lines end an event that the upstream forgot to end; one that was cut short can't be read.
+        // Terminate a last event that lacks its blank line. An event that was cut short fails to parse.
         let rest = self.feed(&Bytes::from_static(b"\n\n"), seen, out);
         if seen.complete || seen.failed {
             return Ok(());
@@ -82,21 +82,22 @@ impl TranslatedStream {
         Err(Malformed::new("the upstream ended its stream before its last event"))
     }
 
-    /// The events that end the answer as cut at its length.
+    /// Encodes the events that end the response with a max-tokens stop reason.
     pub(super) fn land(&mut self, usage: &Usage) -> Bytes {
         let stop = Stop { reason: StopReason::MaxTokens, sequence: None };
         self.write(&[Event::Usage(*usage), Event::Stopped(stop), Event::Ended])
     }
 
-    /// The client's error event.
+    /// Encodes an error event for the client.
     pub(super) fn fail(&mut self, error: &ApiError) -> Bytes {
         self.write(&[Event::Failed { message: error.message.clone(), kind: error.kind }])
     }
 
-    /// Some of those who imitate OpenAI's chat close the stream in place of `[DONE]`; Google has no last event.
+    /// Whether the terminal event is optional. Some OpenAI-compatible servers omit `[DONE]`, and Google has no terminal
+    /// event.
     fn may_lack_end(&self) -> bool {
         match self.upstream {
-            // Bedrock's figures alone may be missing after its `messageStop`.
+            // After Bedrock's `messageStop`, only the usage metadata can be missing.
             Wire::ChatCompletions | Wire::GenerateContent | Wire::Converse => true,
             Wire::Completions
             | Wire::Embeddings
@@ -133,7 +134,7 @@ impl TranslatedStream {
 
     fn read(&mut self, chunk: &[u8], seen: &mut Seen, text: &mut Vec<u8>) -> Result<(), Malformed> {
         let mut at = 0;
-        // The client has been told the end, or the failure: whatever follows is not for it.
+        // Ignore everything after the terminal event or an error event.
         while !seen.complete
             && !seen.failed
             && let Some(event) = self.splitter.next(chunk, &mut at)?
@@ -151,7 +152,7 @@ impl TranslatedStream {
                 if let Event::Started { id, model, usage, .. } = &mut event {
                     fill(id, &self.id);
                     fill(model, &self.model);
-                    // Whoever shows how full a context is looks here first.
+                    // Clients that display context usage read it from the first event.
                     let input = self.echo.input_tokens;
                     usage.get_or_insert(Usage { input, total: input, ..Usage::default() });
                 }

@@ -56,8 +56,8 @@ pub(super) fn demote_later_system(turns: &mut [Turn]) {
     later.filter(|turn| turn.role == Role::System).for_each(|turn| turn.role = Role::User);
 }
 
-/// The same for chat templates that take one system message (Qwen: "System message must be at the beginning") and
-/// alternating roles: each system message is also merged with its neighbours of the same role.
+/// Like `demote_later_system`, for chat templates that require a single system message (Qwen: "System message must be
+/// at the beginning") and alternating roles. Also merges each system message with adjacent turns of the same role.
 pub(super) fn keep_one_system_message(turns: &mut Vec<Turn>) {
     let was_system: Vec<bool> = turns.iter().map(|turn| turn.role == Role::System).collect();
     demote_later_system(turns);
@@ -71,7 +71,7 @@ pub(super) fn keep_one_system_message(turns: &mut Vec<Turn>) {
     }
 }
 
-/// Texts that follow each other become one: not every server takes a list of them.
+/// Appends parts and merges adjacent text parts, because some servers do not accept a list of text parts.
 fn join(parts: &mut Vec<Part>, more: Vec<Part>) {
     for part in more {
         match (parts.last_mut().map(|last| &mut last.content), &part.content) {

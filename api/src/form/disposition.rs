@@ -1,38 +1,38 @@
-//! The head of a form's field: what it is called, and whether it is a file (RFC 7578, section 4.2).
+//! Parses the headers of a form field to find its name and whether it is a file (RFC 7578, section 4.2).
 
 use super::PartKind;
 
-/// What the `Content-Disposition` of a field says.
+/// The parsed `Content-Disposition` of a field.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Disposition {
     pub(super) name: String,
     pub(super) kind: PartKind,
 }
 
-/// Reads the lines of a head. The error says what is wrong with them.
+/// Parses the header lines of a field.
 pub(super) fn read(lines: &[u8]) -> Result<Disposition, String> {
-    let lines = std::str::from_utf8(lines).map_err(|_| "expected a head in UTF-8".to_owned())?;
+    let lines = std::str::from_utf8(lines).map_err(|_| "expected headers in UTF-8".to_owned())?;
     let mut found = None;
     for line in lines.split("\r\n") {
         if line.starts_with([' ', '\t']) || line.contains(['\r', '\n', '\0']) {
-            return Err("expected each header in a line of its own".to_owned());
+            return Err("expected each header on its own line".to_owned());
         }
         let (header, value) = line.split_once(':').unwrap_or((line, ""));
         if header.trim().eq_ignore_ascii_case("content-disposition") && found.replace(value).is_some() {
             return Err("expected one `Content-Disposition`, not two".to_owned());
         }
     }
-    let value = found.ok_or("expected a `Content-Disposition`, which names it")?;
+    let value = found.ok_or("expected a `Content-Disposition` header with the field's name")?;
     let (kind, rest) = value.split_once(';').unwrap_or((value, ""));
     if !kind.trim().eq_ignore_ascii_case("form-data") {
-        return Err(format!("expected the `Content-Disposition` form-data, not `{}`", kind.trim()));
+        return Err(format!("expected `Content-Disposition: form-data`, not `{}`", kind.trim()));
     }
     let mut name = None;
     let mut kind = PartKind::Text;
     for (parameter, value) in parameters(rest)? {
         match &*parameter {
             "name" if name.is_some() => return Err("expected one `name`, not two".to_owned()),
-            // What some readers take as an escape, others take as it is.
+            // Parsers disagree on whether a backslash is an escape.
             "name" if value.contains('\\') => {
                 return Err("expected a `name` without backslashes".to_owned());
             }
@@ -46,7 +46,7 @@ pub(super) fn read(lines: &[u8]) -> Result<Disposition, String> {
     Ok(Disposition { name, kind })
 }
 
-/// `; a=b; c="d"`, names in lower case. The error says what is wrong.
+/// Parses `; a=b; c="d"` and lowercases the names.
 pub(super) fn parameters(mut text: &str) -> Result<Vec<(String, String)>, String> {
     let mut all = Vec::new();
     loop {
@@ -70,7 +70,7 @@ pub(super) fn parameters(mut text: &str) -> Result<Vec<(String, String)>, String
     }
 }
 
-/// A value up to its closing quote, and what follows. Only quotes are escaped: names of files may have backslashes.
+/// Splits at the closing quote. Only quotes are unescaped, because file names may contain backslashes.
 fn quoted(text: &str) -> Option<(String, &str)> {
     let mut value = String::new();
     let mut rest = text;

@@ -1,4 +1,4 @@
-//! A form on its way to being changed: fields that change are written anew, all else stays as the slices that came.
+//! Edits a multipart form. Changed fields are rewritten, and all others remain slices of the original body.
 
 use bytes::Bytes;
 use memchr::memmem;
@@ -7,11 +7,11 @@ use super::Form;
 use crate::edit::{BodyEdits, Segments};
 use crate::error::Untranslatable;
 
-/// A form and what is to be changed in it.
+/// A form with pending edits.
 pub(crate) struct FormDraft<'a> {
     form: &'a Form,
     body: &'a Bytes,
-    /// The last word on a field wins: its new text, or its removal.
+    /// The new text of each edited field, or `None` to remove it. The last edit of a field wins.
     changes: Vec<(String, Option<Bytes>)>,
 }
 
@@ -20,13 +20,13 @@ impl<'a> FormDraft<'a> {
         Self { form, body, changes: Vec::new() }
     }
 
-    /// Writes a field's text where it first stands, or at the end.
+    /// Replaces the first occurrence of a field, or appends the field.
     pub(crate) fn set(&mut self, field: &str, text: Bytes) {
         self.change(field, Some(text));
     }
 
-    /// Takes on an operator's edits, whose values are JSON: a text is set without its quotes, null takes the field out, and
-    /// everything else is set as JSON writes it.
+    /// Applies the operator's edits, whose values are JSON. A string is set without its quotes, `null` removes the
+    /// field, and any other value is set as JSON text.
     pub(crate) fn mutate(&mut self, edits: &BodyEdits) {
         for field in edits.removed() {
             self.change(field, None);
@@ -40,7 +40,7 @@ impl<'a> FormDraft<'a> {
         }
     }
 
-    /// The whole form; an error if a text has the boundary in it, which the client chose.
+    /// Returns the edited form. Fails if a new value contains the boundary, which the client chose.
     pub(crate) fn finish(self) -> Result<Segments, Untranslatable> {
         if self.changes.is_empty() {
             return Ok(Segments::from(self.body.clone()));
@@ -74,10 +74,10 @@ impl<'a> FormDraft<'a> {
         let boundary = &self.form.boundary;
         if memmem::find(text, format!("--{boundary}").as_bytes()).is_some() {
             let message =
-                format!("the form's boundary stands in the text that `{field}` is set to; choose another");
+                format!("the value set for `{field}` contains the form's boundary; use another boundary");
             return Err(Untranslatable::at(field, message));
         }
-        // As browsers write names.
+        // Escape the name as browsers do.
         let name = field.replace('"', "%22").replace('\r', "%0D").replace('\n', "%0A");
         let head = format!("--{boundary}\r\nContent-Disposition: form-data; name=\"{name}\"\r\n\r\n");
         out.push(Bytes::from(head));

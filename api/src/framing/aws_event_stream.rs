@@ -5,8 +5,8 @@
 //! header:  name length u8 │ name │ type u8 │ value (of a text: length u16 │ bytes)
 //! ```
 //!
-//! All numbers are big-endian. A frame is bounded before it is gathered, by its own checked prelude. What fails a check
-//! fails the stream: where the next frame begins is not known then.
+//! All numbers are big-endian. The checksummed prelude is used to check a frame's size before the frame is buffered.
+//! Any failed check fails the stream, because the start of the next frame is then unknown.
 
 use crate::error::Malformed;
 use crate::framing::sse::EVENT_LIMIT_BYTES;
@@ -17,7 +17,7 @@ const PRELUDE_BYTES: usize = 12;
 /// The checksum at the end.
 const TRAILER_BYTES: usize = 4;
 
-/// Room that is kept between chunks; one large frame must not hold its memory for as long as the stream lasts.
+/// Buffer capacity retained between chunks, so that one large frame does not hold memory for the rest of the stream.
 const KEPT_ROOM_BYTES: usize = 16 * 1024;
 
 /// One frame.
@@ -27,7 +27,7 @@ pub(crate) struct Message<'a> {
     pub(crate) payload: &'a [u8],
 }
 
-/// What a frame says of itself, by its headers.
+/// The type of a frame, according to its headers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind<'a> {
     /// `:event-type`
@@ -38,16 +38,16 @@ pub(crate) enum Kind<'a> {
     Error { code: &'a str, message: &'a str },
 }
 
-/// Cuts a stream into frames.
+/// Splits a stream into frames.
 #[derive(Debug, Default)]
 pub(crate) struct Splitter {
-    /// What came and was not handed out, behind what was.
+    /// Received bytes. The first `consumed` bytes have already been returned as frames.
     kept: Vec<u8>,
     handed_out: usize,
 }
 
 impl Splitter {
-    /// Takes a chunk, cut anywhere.
+    /// Appends a chunk with arbitrary boundaries.
     pub(crate) fn feed(&mut self, chunk: &[u8]) {
         self.kept.drain(..std::mem::take(&mut self.handed_out));
         if self.kept.is_empty() {
@@ -56,7 +56,7 @@ impl Splitter {
         self.kept.extend_from_slice(chunk);
     }
 
-    /// The next whole frame, if it is there.
+    /// Returns the next frame if it is complete.
     pub(crate) fn next(&mut self) -> Result<Option<Message<'_>>, Malformed> {
         let left = &self.kept[self.handed_out..];
         let Some(prelude) = left.first_chunk::<PRELUDE_BYTES>() else {
@@ -73,7 +73,7 @@ impl Splitter {
         Ok(Some(Message { kind: kind(headers)?, payload }))
     }
 
-    /// True if no frame is half there.
+    /// Whether no partial frame is buffered.
     pub(crate) fn is_between_frames(&self) -> bool {
         self.handed_out == self.kept.len()
     }
@@ -92,12 +92,12 @@ fn lengths(prelude: &[u8; PRELUDE_BYTES]) -> Result<Lengths, Malformed> {
     let (total, headers) = (number(total), number(headers));
     if total > EVENT_LIMIT_BYTES {
         return Err(Malformed::new(format!(
-            "the upstream sent an event of {total} bytes; at most {EVENT_LIMIT_BYTES} are taken"
+            "the upstream sent an event of {total} bytes; the limit is {EVENT_LIMIT_BYTES}"
         )));
     }
     if headers > total || PRELUDE_BYTES + headers + TRAILER_BYTES > total {
         return Err(Malformed::new(format!(
-            "the upstream sent an event of {total} bytes whose headers alone have {headers}"
+            "the upstream sent an event of {total} bytes that is too short for its {headers} header bytes"
         )));
     }
     Ok(Lengths { total, headers })
@@ -107,11 +107,11 @@ fn check(what: &str, bytes: &[u8], expected: &[u8]) -> Result<(), Malformed> {
     if crc32fast::hash(bytes).to_be_bytes() == expected {
         Ok(())
     } else {
-        Err(Malformed::new(format!("the upstream's event stream is damaged: a {what}'s checksum is wrong")))
+        Err(Malformed::new(format!("the upstream's event stream is corrupt: wrong {what} checksum")))
     }
 }
 
-/// Reads the headers that say what a frame is.
+/// Determines a frame's type from its headers.
 fn kind(mut headers: &[u8]) -> Result<Kind<'_>, Malformed> {
     let (mut message_type, mut event, mut exception) = ("event", "", "");
     let (mut code, mut message) = ("", "");
@@ -134,7 +134,7 @@ fn kind(mut headers: &[u8]) -> Result<Kind<'_>, Malformed> {
     }
 }
 
-/// The next header's name and, if it is text, its value.
+/// Reads the next header. The value is empty unless it is a string.
 fn header<'a>(headers: &mut &'a [u8]) -> Option<(&'a [u8], &'a str)> {
     let name = byte(headers).and_then(|length| take(headers, usize::from(length)))?;
     let length = match byte(headers)? {
@@ -184,7 +184,7 @@ fn torn() -> Malformed {
     Malformed::new("the upstream sent an event whose headers cannot be read")
 }
 
-/// Frames of our own, for tests.
+/// Encodes a frame, for tests.
 #[cfg(test)]
 pub(crate) fn frame(headers: &[(&str, &str)], payload: &[u8]) -> Vec<u8> {
     let mut block = Vec::new();
@@ -198,7 +198,7 @@ pub(crate) fn frame(headers: &[(&str, &str)], payload: &[u8]) -> Vec<u8> {
     framed(&block, payload)
 }
 
-/// The same of headers in bytes.
+/// Encodes a frame whose headers are already encoded.
 #[cfg(test)]
 fn framed(headers: &[u8], payload: &[u8]) -> Vec<u8> {
     let total = PRELUDE_BYTES + headers.len() + payload.len() + TRAILER_BYTES;

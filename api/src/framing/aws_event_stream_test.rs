@@ -101,11 +101,11 @@ fn lengths_are_bounded_before_anything_is_gathered() {
     let cases = [
         // total     headers    refused because
         (most,       0,         ""),
-        (most + 1,   0,         "at most"),
-        (u32::MAX,   u32::MAX,  "at most"),
-        (15,         0,         "headers alone"), // less than any frame
-        (0,          0,         "headers alone"),
-        (100,        85,        "headers alone"),
+        (most + 1,   0,         "the limit is"),
+        (u32::MAX,   u32::MAX,  "the limit is"),
+        (15,         0,         "too short for its"), // less than any frame
+        (0,          0,         "too short for its"),
+        (100,        85,        "too short for its"),
         (100,        84,        ""),
     ];
     for (total, headers, why) in cases {

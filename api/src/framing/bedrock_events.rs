@@ -1,10 +1,10 @@
-//! What Bedrock streams in Amazon's frames, as server-sent events.
+//! Converts Bedrock's binary event stream to server-sent events.
 //!
-//! | frame | event |
+//! | Frame | Event |
 //! | --- | --- |
-//! | an event of `ConverseStream` | one of its type, with its payload |
-//! | `chunk` of `InvokeModelWithResponseStream`: `{"bytes": base64}` | the model's own event that it holds |
-//! | an exception or error | `error`, as Anthropic writes it, with the kind that the exception stands for |
+//! | a `ConverseStream` event | an event with the same type and payload |
+//! | a `chunk` of `InvokeModelWithResponseStream`: `{"bytes": base64}` | the decoded model event |
+//! | an exception or error | an `error` event in Anthropic's format, with the corresponding error type |
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -15,14 +15,14 @@ use super::aws_event_stream::{Kind, Message, Splitter};
 use crate::borrowed::Text;
 use crate::error::{ErrorKind, Malformed, anthropic_type};
 
-/// Rewrites a stream while it arrives.
+/// Converts a stream incrementally.
 #[derive(Debug, Default)]
 pub(crate) struct BedrockEvents {
     frames: Splitter,
 }
 
 impl BedrockEvents {
-    /// Takes a chunk, cut anywhere, and appends the events that are whole. Those before a fault are appended, too.
+    /// Processes a chunk and appends all complete events, including those that precede an error.
     pub(crate) fn feed(&mut self, chunk: &[u8], out: &mut Vec<u8>) -> Result<(), Malformed> {
         self.frames.feed(chunk);
         while let Some(message) = self.frames.next()? {
@@ -31,7 +31,7 @@ impl BedrockEvents {
         Ok(())
     }
 
-    /// The upstream has ended its body: nothing may be left.
+    /// Handles the end of the upstream's body. Fails if a partial frame remains.
     pub(crate) fn finish(&self) -> Result<(), Malformed> {
         if self.frames.is_between_frames() {
             Ok(())
@@ -91,7 +91,7 @@ fn fail(exception: &str, message: &str, out: &mut Vec<u8>) {
     write("error", json!({"type": "error", "error": error}).to_string().as_bytes(), out);
 }
 
-/// Streams begin the names with a small letter, answers with a capital one.
+/// Exception names start in lower case in streams and in upper case in unstreamed responses.
 fn kind(exception: &str) -> ErrorKind {
     match exception.to_ascii_lowercase().as_str() {
         "validationexception" => ErrorKind::InvalidRequest,
@@ -104,7 +104,7 @@ fn kind(exception: &str) -> ErrorKind {
     }
 }
 
-/// Line ends are white space to JSON, but end a line of the event.
+/// Writes an event. JSON may contain line breaks, so each line gets its own `data:` prefix.
 fn write(name: &str, data: &[u8], out: &mut Vec<u8>) {
     if !name.is_empty() && !name.contains(['\n', '\r']) {
         out.extend_from_slice(b"event: ");

@@ -1,11 +1,11 @@
-//! Events as the members of one long JSON list, which is how Google's API streams to whoever does not ask for events.
+//! Encodes events as the elements of one JSON array, which is how Google's API streams without `alt=sse`.
 
 use bytes::Bytes;
 
 use super::sse::Splitter;
 use crate::error::Malformed;
 
-/// A list that grows as events come.
+/// A JSON array that is written incrementally.
 pub(crate) struct JsonList {
     splitter: Splitter,
     state: State,
@@ -23,7 +23,7 @@ impl JsonList {
         Self { splitter: Splitter::new(), state: State::Empty }
     }
 
-    /// Writes the data of whole events as members.
+    /// Writes the data of each complete event as an array element.
     pub(crate) fn extend(&mut self, events: &[Bytes], out: &mut Vec<Bytes>) -> Result<(), Malformed> {
         let mut text = Vec::new();
         for chunk in events {
@@ -43,7 +43,7 @@ impl JsonList {
         Ok(())
     }
 
-    /// Nothing more comes.
+    /// Ends the array.
     pub(crate) fn close(&mut self, out: &mut Vec<Bytes>) {
         match std::mem::replace(&mut self.state, State::Closed) {
             State::Empty => out.push(Bytes::from_static(b"[]")),

@@ -1,22 +1,22 @@
-//! How events are cut out of a body that arrives in chunks.
+//! Splits a chunked body into events.
 //!
-//! Whatever reads events reads server-sent ones. Another framing is turned into that one first.
+//! The rest of the crate reads only server-sent events. Other framings are converted to them first.
 
 pub(crate) mod aws_event_stream;
 pub(crate) mod bedrock_events;
 pub(crate) mod json_list;
 pub(crate) mod sse;
 
-/// How a streamed answer is cut into events.
+/// The framing of a streamed response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Framing {
     ServerSentEvents,
-    /// Amazon's frames, with what Bedrock puts in them.
+    /// Amazon's binary event stream, as used by Bedrock.
     AwsEventStream,
 }
 
 impl Framing {
-    /// The framing that an answer of this content type has; None: it is no stream.
+    /// The framing for a content type, or `None` if the content type is not a stream.
     pub(crate) fn of(content_type: &str) -> Option<Self> {
         let media_type = content_type.split(';').next().unwrap_or_default().trim();
         match media_type {

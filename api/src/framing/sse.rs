@@ -1,8 +1,8 @@
-//! Server-sent events, after the WHATWG HTML standard, section 9.2.6 "Interpreting an event stream".
+//! Parses server-sent events (WHATWG HTML standard, section 9.2.6, "Interpreting an event stream").
 //!
-//! Chunks come cut anywhere. An event that lies whole in a chunk is read in place; only one that is cut is copied, up
-//! to a limit. A comment line at the start of a block is handed out alone, so that heartbeats are not held back until
-//! an event follows.
+//! Chunks can end anywhere. An event within one chunk is parsed in place, and an event that spans chunks is copied, up
+//! to a limit. A comment line at the start of a block is returned on its own, so that heartbeats are not delayed until
+//! the next event.
 
 use std::borrow::Cow;
 
@@ -10,14 +10,15 @@ use memchr::memchr2;
 
 use crate::error::Malformed;
 
-/// The max size of an event. One event can hold a whole response with its images, so this equals the limit on those.
+/// The max size of an event. One event can hold a whole response with its images, so this equals the response size
+/// limit.
 pub(crate) const EVENT_LIMIT_BYTES: usize = 64 * 1024 * 1024;
 
-/// Room that is kept for cut events; one large event must not hold its memory for as long as the stream lasts.
+/// Buffer capacity retained between events, so that one large event does not hold memory for the rest of the stream.
 const KEPT_ROOM_BYTES: usize = 16 * 1024;
 
-/// One block of the stream. Blocks without data (comments, bare names) carry nothing, but are handed out too, so that
-/// the caller knows where each block ends.
+/// One block of the stream. Blocks without data, such as comments, are also returned, so that the caller knows where
+/// each block ends.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Event<'a> {
     /// The `event` field, if one was given and is UTF-8.
@@ -26,15 +27,15 @@ pub(crate) struct Event<'a> {
     pub(crate) data: Cow<'a, [u8]>,
 }
 
-/// Cuts a stream into events.
+/// Splits a stream into events.
 #[derive(Debug)]
 pub(crate) struct Splitter {
     scan: Scan,
-    /// The beginning of an event whose end has not come.
+    /// The start of an incomplete event.
     pending: Vec<u8>,
-    /// `pending` has been handed out and is to be emptied.
+    /// `pending` has been returned and must be cleared.
     spent: bool,
-    /// Nothing has been handed out, so a byte order mark may lead.
+    /// No block has been returned yet, so a byte order mark is allowed.
     first: bool,
 }
 
@@ -43,8 +44,8 @@ impl Splitter {
         Self { scan: Scan::default(), pending: Vec::new(), spent: false, first: true }
     }
 
-    /// The next event of `chunk` from `at` on, which moves past its end. None: the chunk is used up, and the rest is
-    /// remembered.
+    /// Returns the next event in `chunk` from offset `at`, and advances `at` past it. At the end of the chunk, buffers
+    /// any partial event and returns `None`.
     pub(crate) fn next<'a>(
         &'a mut self,
         chunk: &'a [u8],
@@ -53,7 +54,7 @@ impl Splitter {
         Ok(self.next_block(chunk, at)?.map(|(lines, is_first)| block(lines, is_first)))
     }
 
-    /// The same as it is written, and whether it is the first of the stream.
+    /// Like `next`, but returns the raw block and whether it is the first in the stream.
     pub(crate) fn next_block<'a>(
         &'a mut self,
         chunk: &'a [u8],
@@ -80,8 +81,8 @@ impl Splitter {
         Ok(Some((&self.pending, first)))
     }
 
-    /// Where the next block of `chunk`, the next one, begins: past the line feed of a CRLF that was cut in two and whose
-    /// carriage return ended the last block.
+    /// The offset of the first block in a new chunk: 1 if the chunk starts with the LF of a CRLF that ended the
+    /// previous block, otherwise 0.
     pub(crate) fn block_start(&mut self, chunk: &[u8]) -> usize {
         let cut =
             self.scan.after_carriage_return && self.is_between_blocks() && chunk.first() == Some(&b'\n');
@@ -91,13 +92,13 @@ impl Splitter {
         usize::from(cut)
     }
 
-    /// True if no block is half there.
+    /// Whether no partial block is buffered.
     pub(crate) fn is_between_blocks(&self) -> bool {
         self.spent || self.pending.is_empty()
     }
 
-    /// The stream has ended: what would be an event if its blank line had come. The standard drops it; some servers
-    /// forget the blank line after their last event.
+    /// Returns the unterminated last event at the end of the stream. The standard discards it, but some servers omit
+    /// the final blank line.
     pub(crate) fn rest(&self) -> Option<Event<'_>> {
         (!self.is_between_blocks()).then(|| block(&self.pending, self.first))
     }
@@ -106,7 +107,7 @@ impl Splitter {
         let length = self.pending.len() + part.len();
         if length > EVENT_LIMIT_BYTES {
             return Err(Malformed::new(format!(
-                "the upstream sent an event of over {length} bytes; at most {EVENT_LIMIT_BYTES} are taken"
+                "the upstream sent an event of at least {length} bytes; the limit is {EVENT_LIMIT_BYTES}"
             )));
         }
         self.pending.extend_from_slice(part);
@@ -114,13 +115,13 @@ impl Splitter {
     }
 }
 
-/// Where in a line the stream stands.
+/// The scanner's position within the current line and block.
 #[derive(Debug, Default)]
 struct Scan {
     line: Line,
-    /// A line of the block is complete already.
+    /// The block already has a complete line.
     in_block: bool,
-    /// The last byte was a carriage return, so a line feed belongs to it.
+    /// The last byte was a CR, so a following LF is part of the same line ending.
     after_carriage_return: bool,
 }
 
@@ -133,7 +134,7 @@ enum Line {
 }
 
 impl Scan {
-    /// Moves `at` past the end of the block and says true, or to the end of the chunk and says false.
+    /// Advances `at` past the end of the block and returns true, or to the end of the chunk and returns false.
     fn block_end(&mut self, chunk: &[u8], at: &mut usize) -> bool {
         while let Some(&byte) = chunk.get(*at) {
             if std::mem::take(&mut self.after_carriage_return) && byte == b'\n' {
@@ -175,7 +176,7 @@ impl Scan {
 
 const BYTE_ORDER_MARK: &[u8] = b"\xEF\xBB\xBF";
 
-/// Reads a block of lines.
+/// Parses a block of lines.
 pub(crate) fn block(mut lines: &[u8], first: bool) -> Event<'_> {
     if first {
         lines = lines.strip_prefix(BYTE_ORDER_MARK).unwrap_or(lines);
@@ -199,13 +200,13 @@ pub(crate) fn block(mut lines: &[u8], first: bool) -> Event<'_> {
             }
             _ => {}
         }
-        // The line feed of a CRLF reads as one more, empty line, which has no field.
+        // The LF of a CRLF is read as an extra empty line, which is ignored.
         lines = lines.get(end + 1..).unwrap_or_default();
     }
     Event { name, data: data.unwrap_or_default() }
 }
 
-/// A line's field and value; a comment's field is empty.
+/// Splits a line into field name and value. The name is empty for a comment.
 pub(crate) fn field(line: &[u8]) -> (&[u8], &[u8]) {
     let Some(colon) = memchr::memchr(b':', line) else {
         return (line, b"");

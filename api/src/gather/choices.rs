@@ -1,5 +1,5 @@
-//! A chat completion from its chunks, as OpenAI's own clients put one together: texts are appended, lists are joined by the
-//! index of their elements, and of all else the last word counts.
+//! Aggregates chat completion chunks as OpenAI's SDKs do: strings are concatenated, array elements are merged by
+//! `index`, and for other values the last one wins.
 
 use std::collections::BTreeMap;
 
@@ -7,10 +7,10 @@ use serde_json::{Map, Value, json};
 
 use super::update;
 
-/// Said again by some with each piece, and never in pieces.
+/// Members that some servers repeat in every chunk. They are replaced, not concatenated.
 const WHOLE: [&str; 4] = ["id", "role", "type", "object"];
 
-/// See the file's purpose.
+/// A chat completion that is being aggregated.
 #[derive(Default)]
 pub(super) struct Completion {
     members: Map<String, Value>,
@@ -52,7 +52,7 @@ impl Completion {
             let message = choice.get_mut("message").and_then(Value::as_object_mut);
             if let Some(Value::Array(calls)) = message.and_then(|message| message.get_mut("tool_calls")) {
                 for call in calls.iter_mut().filter_map(Value::as_object_mut) {
-                    call.remove("index"); // Only pieces have one.
+                    call.remove("index"); // Only deltas have an index.
                 }
             }
             Value::Object(choice)
@@ -64,7 +64,7 @@ impl Completion {
     }
 }
 
-/// Adds a piece to what came before it.
+/// Merges a delta into the accumulated value.
 fn join(known: &mut Value, piece: Value) {
     match (known, piece) {
         (Value::Object(known), Value::Object(piece)) => {

@@ -1,4 +1,4 @@
-//! An answer of Cohere's chat from its events: contents and calls grow by deltas, each kind in a member of its own.
+//! Aggregates Cohere chat events. Content blocks and tool calls are built from their deltas.
 
 use std::collections::BTreeMap;
 
@@ -6,14 +6,14 @@ use serde_json::{Map, Value, json};
 
 use super::{append, update};
 
-/// See the file's purpose.
+/// A Cohere chat response that is being aggregated.
 #[derive(Default)]
 pub(super) struct Chat {
     members: Map<String, Value>,
     message: Map<String, Value>,
     contents: BTreeMap<u64, Map<String, Value>>,
     calls: BTreeMap<u64, Value>,
-    /// Lists that grow by whole elements.
+    /// Each event adds complete elements to these lists.
     citations: Vec<Value>,
     logprobs: Vec<Value>,
 }
@@ -50,7 +50,7 @@ impl Chat {
         }
     }
 
-    /// None: no answer began.
+    /// Returns `None` if the response never started.
     pub(super) fn whole(mut self) -> Option<Value> {
         if self.members.is_empty() {
             return None;
@@ -73,7 +73,7 @@ impl Chat {
     }
 }
 
-/// Texts are appended, but for those that name a kind.
+/// Merges a delta. Strings are concatenated, except `type` and `role`.
 fn grow(known: &mut Map<String, Value>, pieces: Map<String, Value>) {
     for (name, piece) in pieces {
         match piece.as_str() {

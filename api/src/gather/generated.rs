@@ -1,5 +1,5 @@
-//! Generated content of Gemini's from its chunks, each of which is an answer itself: parts follow one another, and texts that
-//! were cut are one part again.
+//! Aggregates Gemini chunks, each of which has the shape of a complete response. Parts are appended in order, and
+//! adjacent text parts are merged.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use serde_json::{Map, Value, json};
 
 use super::{append, update};
 
-/// See the file's purpose.
+/// A Gemini response that is being aggregated.
 #[derive(Default)]
 pub(super) struct Generated {
     members: Map<String, Value>,
@@ -55,7 +55,7 @@ impl Candidate {
         update(&mut self.members, newer);
     }
 
-    /// Parts that are text and nothing else but a thought, or none, are pieces of one.
+    /// Appends a part, or merges it with the previous one if both are plain text with the same `thought` flag.
     fn add(&mut self, part: Value) {
         let kind = |part: &Value| {
             let others = part.as_object()?.keys().filter(|name| !matches!(name.as_str(), "text" | "thought"));

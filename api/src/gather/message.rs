@@ -1,4 +1,4 @@
-//! A message of Anthropic's from its events: blocks grow by deltas, each kind in a member of its own.
+//! Aggregates Anthropic Messages events. Content blocks are built from their deltas.
 
 use std::collections::BTreeMap;
 
@@ -6,12 +6,12 @@ use serde_json::{Map, Value, json};
 
 use super::{append, update};
 
-/// See the file's purpose.
+/// An Anthropic message that is being aggregated.
 #[derive(Default)]
 pub(super) struct Message {
     members: Map<String, Value>,
     blocks: BTreeMap<u64, Map<String, Value>>,
-    /// A tool's input comes as the text of an object, cut anywhere.
+    /// Tool inputs, which arrive as arbitrary fragments of JSON text.
     inputs: BTreeMap<u64, String>,
 }
 
@@ -62,7 +62,7 @@ impl Message {
             return None;
         }
         for (index, input) in self.inputs {
-            // One that was cut is no object: an empty one is what Anthropic itself answers then.
+            // A truncated input is not valid JSON. Anthropic also returns an empty object in that case.
             let input = serde_json::from_str(&input).unwrap_or_else(|_| json!({}));
             if let Some(block) = self.blocks.get_mut(&index) {
                 block.insert("input".to_owned(), input);
@@ -81,7 +81,7 @@ enum Part {
     Nothing,
 }
 
-/// What a member of an event is.
+/// A constructor of [`Part`].
 type AsPart = fn(Map<String, Value>) -> Part;
 
 fn part_of(part: &mut impl FnMut(&str) -> Map<String, Value>) -> Part {

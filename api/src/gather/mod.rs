@@ -1,11 +1,11 @@
-//! gather: the events of a stream, put together to the one answer that its client asked for.
+//! Aggregates the events of a stream into the unstreamed response that the client requested.
 //!
 //! ```text
-//! client wants one piece ─▶ upstream is asked for a stream ─▶ events ─▶ the answer as the upstream would have written it
+//! unstreamed request ─▶ streaming upstream request ─▶ events ─▶ unstreamed response in the upstream's format
 //! ```
 //!
-//! An answer that comes in events can be paid for while it grows, and be ended. What is put together is read further as an
-//! answer of the upstream's own format, so that translation knows nothing of this. Members that nobody here knows are kept.
+//! A streamed response can be charged while it grows, and can be truncated. The aggregated response is in the
+//! upstream's format, so translation treats it like any other. Unknown members are preserved.
 
 mod choices;
 mod cohere;
@@ -24,7 +24,7 @@ use crate::passthrough::{
 use crate::seen::Seen;
 use crate::wire::Wire;
 
-/// Whether answers of this format can be put together.
+/// Whether streams in this format can be aggregated.
 pub(crate) const fn can_gather(wire: Wire) -> bool {
     matches!(
         wire,
@@ -32,7 +32,7 @@ pub(crate) const fn can_gather(wire: Wire) -> bool {
     )
 }
 
-/// See the module's purpose.
+/// Meters a stream and aggregates its events.
 pub(crate) struct Gather {
     splitter: Splitter,
     watch: Box<dyn Watch + Send>,
@@ -44,12 +44,12 @@ enum Answer {
     Message(message::Message),
     Generated(generated::Generated),
     Cohere(cohere::Chat),
-    /// The last event repeats all of it.
+    /// The last Responses API event contains the complete response.
     Response(Option<Value>),
 }
 
 impl Gather {
-    /// None: this format has no events that could be put together.
+    /// Returns `None` if the format cannot be aggregated.
     pub(crate) fn new(wire: Wire) -> Option<Self> {
         let (watch, answer): (Box<dyn Watch + Send>, _) = if wire == Wire::ChatCompletions {
             let watch = WatchChoices::new(Kind::Chat, UsageChunk::Shown);
@@ -68,7 +68,7 @@ impl Gather {
         Some(Self { splitter: Splitter::new(), watch, answer })
     }
 
-    /// Takes events, cut anywhere.
+    /// Processes a chunk with arbitrary boundaries.
     pub(crate) fn feed(&mut self, chunk: &[u8], seen: &mut Seen) -> Result<(), Malformed> {
         let mut at = 0;
         while let Some(event) = self.splitter.next(chunk, &mut at)? {
@@ -80,29 +80,29 @@ impl Gather {
         Ok(())
     }
 
-    /// Ends it as cut at its length, with what came.
+    /// Ends the response with a max-tokens stop reason, keeping the output so far.
     pub(crate) fn land(&mut self, usage: &Usage, seen: &mut Seen) -> Result<(), Malformed> {
         let end = self.watch.landing(usage, seen);
-        self.splitter = Splitter::new(); // Half of an event may wait in the other one.
+        self.splitter = Splitter::new(); // The old splitter may hold a partial event.
         self.feed(&end, seen)
     }
 
-    /// The answer, once the upstream has ended its body.
+    /// Returns the aggregated response after the upstream's body has ended.
     pub(crate) fn finish(&mut self, seen: &mut Seen) -> Result<Bytes, Malformed> {
-        self.feed(b"\n\n", seen)?; // Ends an event that the upstream forgot to end.
+        self.feed(b"\n\n", seen)?; // Terminates a last event that lacks its blank line.
         if !seen.complete && self.watch.missing_end().is_none() {
             return Err(Malformed::new("the upstream ended its stream before its last event"));
         }
         seen.complete = true;
         let answer = std::mem::replace(&mut self.answer, Answer::Response(None));
-        let whole = answer.whole().ok_or_else(|| Malformed::new("the upstream's stream holds no answer"))?;
+        let whole = answer.whole().ok_or_else(|| Malformed::new("the upstream's stream has no response"))?;
         Ok(Bytes::from(whole.to_string()))
     }
 }
 
 impl Answer {
     fn take(&mut self, data: &[u8]) {
-        // `[DONE]`, and what nobody can read: it was counted, and is no part of an answer.
+        // `[DONE]` and unparsable events have been metered, but are not part of the response.
         let Ok(Value::Object(mut event)) = serde_json::from_slice(data) else { return };
         match self {
             Self::Choices(completion) => completion.take(event),
@@ -116,7 +116,7 @@ impl Answer {
         }
     }
 
-    /// None: no answer began.
+    /// Returns `None` if the response never started.
     fn whole(self) -> Option<Value> {
         match self {
             Self::Choices(completion) => completion.whole(),
@@ -128,7 +128,7 @@ impl Answer {
     }
 }
 
-/// Puts what an event says over what was said before; what it leaves open stays.
+/// Overwrites members with newer values. A null does not overwrite an existing value.
 fn update(known: &mut Map<String, Value>, newer: Map<String, Value>) {
     for (name, value) in newer {
         if !value.is_null() || !known.contains_key(&name) {
@@ -137,7 +137,7 @@ fn update(known: &mut Map<String, Value>, newer: Map<String, Value>) {
     }
 }
 
-/// Appends a text to a member that holds one, or none yet.
+/// Appends to a string member, creating the member if needed.
 fn append(object: &mut Map<String, Value>, name: &str, more: &str) {
     match object.get_mut(name) {
         Some(Value::String(text)) => text.push_str(more),

@@ -1,74 +1,74 @@
-//! What goes wrong with a message, as JSON-RPC says it.
+//! JSON-RPC errors.
 
 use http::StatusCode;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
-/// A no of the gateway's own (JSON-RPC leaves -32000 to -32099 to servers).
+/// The gateway refused the request. JSON-RPC reserves -32000 to -32099 for server errors.
 pub const REFUSED: i64 = -32_000;
 /// The method is not known.
 pub const UNKNOWN_METHOD: i64 = -32_601;
 const UNREADABLE: i64 = -32_700;
 const INVALID_REQUEST: i64 = -32_600;
 const INVALID_PARAMS: i64 = -32_602;
-/// A header says something else than the body (MCP 2026-07-28).
+/// A header does not match the body (MCP 2026-07-28).
 const HEADER_MISMATCH: i64 = -32_020;
-/// The version is not spoken here (MCP 2026-07-28).
+/// The protocol version is not supported (MCP 2026-07-28).
 const UNSUPPORTED_VERSION: i64 = -32_022;
 
-/// A no, and what it means for HTTP.
+/// A JSON-RPC error with its HTTP status.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Fault {
-    /// Clients that read no body go by it.
+    /// The HTTP status, for clients that do not read the body.
     pub status: StatusCode,
-    /// JSON-RPC's number for it.
+    /// The JSON-RPC error code.
     pub code: i64,
-    /// For people and models.
+    /// A description for people and models.
     pub message: String,
-    /// For programs.
+    /// Machine-readable details.
     pub data: Option<Value>,
 }
 
 impl Fault {
-    /// Any other.
+    /// An error with any status and code.
     pub fn new(status: StatusCode, code: i64, message: impl Into<String>) -> Self {
         Self { status, code, message: message.into(), data: None }
     }
 
-    /// It is no JSON.
+    /// The body is not valid JSON.
     pub(super) fn unreadable(why: impl Into<String>) -> Self {
         Self::new(StatusCode::BAD_REQUEST, UNREADABLE, why)
     }
 
-    /// It is no message.
+    /// The body is not a valid JSON-RPC message.
     pub fn invalid(why: impl Into<String>) -> Self {
         Self::new(StatusCode::BAD_REQUEST, INVALID_REQUEST, why)
     }
 
-    /// It asks for what is not there, or says too little. What the protocol wants is an answer, not a refused call.
+    /// A parameter is missing or names something that does not exist. The protocol requires HTTP status 200 for this.
     pub fn params(why: impl Into<String>) -> Self {
         Self::new(StatusCode::OK, INVALID_PARAMS, why)
     }
 
-    /// A header says something else than the body.
+    /// A header does not match the body.
     pub fn mismatch(why: impl Into<String>) -> Self {
         Self::new(StatusCode::BAD_REQUEST, HEADER_MISMATCH, why)
     }
 
-    /// There is no such method; the stateless protocol wants a status of its own for that.
+    /// The method does not exist. The stateless protocol requires HTTP status 404 for this.
     pub fn unknown_method(method: &str, is_stateless: bool) -> Self {
         let status = if is_stateless { StatusCode::NOT_FOUND } else { StatusCode::OK };
         Self::new(status, UNKNOWN_METHOD, format!("Method not found: {method}"))
     }
 
-    /// The client has to choose another version.
+    /// The requested protocol version is not supported.
     pub fn version(requested: &str, supported: &[String]) -> Self {
         let data = json!({"requested": requested, "supported": supported});
         let why = "Unsupported protocol version";
         Self { data: Some(data), ..Self::new(StatusCode::BAD_REQUEST, UNSUPPORTED_VERSION, why) }
     }
 
-    /// The message that tells it.
+    /// Encodes the error response to request `id`.
     pub fn to_json(&self, id: Option<&RawValue>) -> Vec<u8> {
         let mut error = json!({"code": self.code, "message": self.message});
         if let Some(data) = &self.data {

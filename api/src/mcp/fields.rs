@@ -1,4 +1,5 @@
-//! A JSON object whose members keep their order and their spelling: a model reads the schema of a tool as its author wrote it.
+//! A JSON object that preserves member order and raw values, so that a model sees a tool's schema as its author wrote
+//! it.
 
 use std::fmt;
 
@@ -7,22 +8,22 @@ use serde::ser::SerializeMap;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::value::RawValue;
 
-/// See the file's purpose.
+/// The members of a JSON object, in their original order and with unparsed values.
 #[derive(Clone, Debug, Default)]
 pub struct Fields(Vec<(String, Box<RawValue>)>);
 
-/// JSON of a value that always has some.
+/// Serializes a value whose serialization cannot fail.
 pub(super) fn raw(value: &(impl Serialize + ?Sized)) -> Box<RawValue> {
     serde_json::value::to_raw_value(value).expect("text, numbers and objects always serialise")
 }
 
 impl Fields {
-    /// An object's members. None: it is no object, or names one twice.
+    /// Parses an object. Returns `None` if the value is not an object or has a duplicate member.
     pub fn read(value: &RawValue) -> Option<Self> {
         serde_json::from_str(value.get()).ok()
     }
 
-    /// True if it has none.
+    /// Whether the object has no members.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -32,37 +33,37 @@ impl Fields {
         self.0.iter().find(|(known, _)| known == name).map(|(_, value)| &**value)
     }
 
-    /// A member that is text.
+    /// A member's value, if it is a string.
     pub fn text(&self, name: &str) -> Option<String> {
         serde_json::from_str(self.get(name)?.get()).ok()
     }
 
-    /// A member that is a number from 0 on.
+    /// A member's value, if it is a non-negative integer.
     pub fn number(&self, name: &str) -> Option<u64> {
         serde_json::from_str(self.get(name)?.get()).ok()
     }
 
-    /// A member that is an object.
+    /// A member's value, if it is an object.
     pub fn object(&self, name: &str) -> Option<Self> {
         Self::read(self.get(name)?)
     }
 
-    /// The names of its members.
+    /// The member names.
     pub fn names(&self) -> impl Iterator<Item = &str> {
         self.0.iter().map(|(name, _)| name.as_str())
     }
 
-    /// Members that are objects, in their order.
+    /// All members that are objects, in order.
     pub fn objects(&self) -> impl Iterator<Item = (String, Self)> {
         self.0.iter().filter_map(|(name, value)| Some((name.clone(), Self::read(value)?)))
     }
 
-    /// A member that is a list.
+    /// A member's elements, if it is an array.
     pub fn list(&self, name: &str) -> Option<Vec<Box<RawValue>>> {
         serde_json::from_str(self.get(name)?.get()).ok()
     }
 
-    /// Replaces a member where it stands, or appends it.
+    /// Replaces a member in place, or appends it.
     pub fn set(&mut self, name: &str, value: &(impl Serialize + ?Sized)) {
         let value = raw(value);
         match self.0.iter_mut().find(|(known, _)| known == name) {
@@ -71,19 +72,19 @@ impl Fields {
         }
     }
 
-    /// Takes a member out.
+    /// Removes a member.
     pub fn remove(&mut self, name: &str) {
         self.0.retain(|(known, _)| known != name);
     }
 
-    /// Changes text, if it is there.
+    /// Edits a string member, if present.
     pub fn edit_text(&mut self, name: &str, change: impl FnOnce(&str) -> String) {
         if let Some(text) = self.text(name) {
             self.set(name, &change(&text));
         }
     }
 
-    /// Changes an object, if it is there.
+    /// Edits an object member, if present.
     pub fn edit(&mut self, name: &str, change: impl FnOnce(&mut Self)) {
         if let Some(mut object) = self.object(name) {
             change(&mut object);
@@ -91,7 +92,7 @@ impl Fields {
         }
     }
 
-    /// Changes each object of a list, if it is there, or the one object in its place.
+    /// Edits each object in an array member, or the member itself if it is an object.
     pub fn edit_each(&mut self, name: &str, change: impl Fn(&mut Self)) {
         let Some(list) = self.list(name) else { return self.edit(name, change) };
         let changed = list.into_iter().map(|one| match Self::read(&one) {
@@ -133,7 +134,8 @@ impl<'de> Visitor<'de> for Members {
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Fields, A::Error> {
         let mut members: Vec<(String, Box<RawValue>)> = Vec::new();
         while let Some((name, value)) = map.next_entry::<String, Box<RawValue>>()? {
-            // Readers differ in which of two they take: what was looked at here could be another there.
+            // Parsers disagree on which duplicate wins, so the server could see a different value than the gateway
+            // checked.
             if members.iter().any(|(known, _)| *known == name) {
                 return Err(de::Error::custom(format_args!("`{name}` is given twice")));
             }

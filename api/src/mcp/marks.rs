@@ -1,20 +1,20 @@
-//! Event ids of several streams in one: how far a client has heard each server. Whoever serves it next goes on from there.
+//! Combines the event IDs of several MCP servers into one ID, so that any node can resume the client's stream.
 
 use std::collections::BTreeMap;
 
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
-/// See the file's purpose.
+/// A client's position in the stream of each MCP server.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Marks {
-    /// The last event id of each server.
+    /// The last event ID of each server, by server index.
     pub heard: BTreeMap<usize, String>,
-    /// The stream is one server's answer to one request: the others have no part in it.
+    /// The stream is one server's response to one request, so the other servers are not resumed.
     pub is_answer: bool,
 }
 
 impl Marks {
-    /// Reads what [`Marks::write`] wrote.
+    /// Parses an event ID that `encode` produced.
     pub fn read(text: &str) -> Option<Self> {
         let (kind, rest) = text.split_at_checked(1)?;
         let is_answer = match kind {
@@ -30,7 +30,7 @@ impl Marks {
         Some(Self { heard, is_answer })
     }
 
-    /// As an event id.
+    /// Encodes the positions as one event ID.
     pub fn write(&self) -> String {
         let one =
             |(place, id): (&usize, &String)| format!("{place}.{}", utf8_percent_encode(id, NON_ALPHANUMERIC));

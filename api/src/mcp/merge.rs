@@ -1,4 +1,4 @@
-//! What several servers answer to the same question, as one answer.
+//! Merges the results of the same request from several MCP servers.
 
 use serde::Serialize;
 use serde_json::value::RawValue;
@@ -8,21 +8,21 @@ use super::fields::{Fields, raw};
 use super::list_of;
 use super::naming::Naming;
 
-/// One server's part of a list.
+/// One page of a server's list result.
 #[derive(Clone, Debug, Default)]
 pub struct Page {
-    /// Its entries, as clients see them.
+    /// The entries, with client-facing names.
     pub entries: Vec<Box<RawValue>>,
-    /// Where the next page begins.
+    /// The cursor of the next page.
     pub next: Option<String>,
-    /// How long it may be kept; none: the server does not say.
+    /// How long the page may be cached, if the server specifies it.
     pub ttl_ms: Option<u64>,
-    /// Others may see it, too.
+    /// Whether the page may be cached across clients.
     pub is_public: bool,
 }
 
 impl Page {
-    /// Reads a server's answer, with those entries that are shown.
+    /// Parses a server's list result, keeping the entries that `is_visible` accepts.
     pub fn read(method: &str, result: &Fields, naming: &Naming, shows: impl Fn(&str) -> bool) -> Self {
         let list = list_of(method).and_then(|member| result.list(member)).unwrap_or_default();
         let entries = list.into_iter().filter_map(|entry| {
@@ -42,7 +42,7 @@ impl Page {
     }
 }
 
-/// One list of all. `is_whole`: every server said what it has.
+/// Merges pages into one list result. `is_complete` means that every server responded.
 pub fn listed(method: &str, pages: Vec<Page>, (is_stateless, is_whole): (bool, bool)) -> Fields {
     let mut result = Fields::default();
     let next = if let [one] = &pages[..] { one.next.clone() } else { None };
@@ -63,7 +63,7 @@ pub fn listed(method: &str, pages: Vec<Page>, (is_stateless, is_whole): (bool, b
     result
 }
 
-/// Adds what every result says since sessions are gone.
+/// Adds the members that the stateless protocol requires in a result.
 pub(super) fn as_stateless(method: &str, result: &mut Fields) {
     result.set("resultType", "complete");
     if list_of(method).is_some() || method == "resources/read" {
@@ -72,7 +72,7 @@ pub(super) fn as_stateless(method: &str, result: &mut Fields) {
     }
 }
 
-/// What servers said when they were greeted, as the answer to a client's `initialize`.
+/// Merges the servers' `initialize` results into the result for the client.
 pub fn initialized(version: &str, told: &[(&str, Fields)]) -> Fields {
     let mut result = Fields::default();
     result.set("protocolVersion", version);
@@ -82,7 +82,7 @@ pub fn initialized(version: &str, told: &[(&str, Fields)]) -> Fields {
     result
 }
 
-/// The same for `server/discover`.
+/// Merges the servers' results into a `server/discover` result.
 pub fn discovered(versions: &[String], told: &[(&str, Fields)]) -> Fields {
     let mut result = Fields::default();
     result.set("supportedVersions", versions);
@@ -100,7 +100,7 @@ fn us() -> impl Serialize {
     json!({"name": "tollgate", "version": env!("CARGO_PKG_VERSION")})
 }
 
-/// What any of them can do.
+/// The union of the servers' capabilities.
 fn capabilities(told: &[(&str, Fields)]) -> Value {
     let mut all = json!({});
     for (_, result) in told {
@@ -122,7 +122,7 @@ fn join(all: &mut Value, own: Value) {
     }
 }
 
-/// One server's own words, or those of several with their names.
+/// Sets `instructions`. With several servers, each server's text gets its name as a heading.
 fn instructions(told: &[(&str, Fields)], result: &mut Fields) {
     let said = told.iter().filter_map(|(server, result)| Some((server, result.text("instructions")?)));
     let said: Vec<_> = said.filter(|(_, text)| !text.is_empty()).collect();

@@ -1,4 +1,4 @@
-//! One message of JSON-RPC 2.0, as the protocol narrows it.
+//! JSON-RPC 2.0 messages, with the restrictions that MCP adds.
 
 use bytes::Bytes;
 use serde::Serialize;
@@ -7,94 +7,92 @@ use serde_json::value::RawValue;
 use super::fault::Fault;
 use super::fields::{Fields, raw};
 
-/// See the file's purpose.
+/// A validated JSON-RPC message. Unknown members are preserved.
 #[derive(Clone, Debug)]
 pub struct Message {
     fields: Fields,
     kind: Kind,
 }
 
-/// What a message is for.
+/// The type of a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// It wants an answer.
+    /// A request, which expects a response.
     Request {
-        /// What is wanted.
+        /// The method name.
         method: String,
     },
-    /// It wants none.
+    /// A notification, which expects no response.
     Notification {
-        /// What is told.
+        /// The method name.
         method: String,
     },
-    /// It is an answer.
+    /// A response to a request.
     Answer,
 }
 
 impl Message {
-    /// Reads a message.
+    /// Parses and validates a message.
     pub fn read(body: &[u8]) -> Result<Self, Fault> {
         if body.trim_ascii_start().first() == Some(&b'[') {
-            return Err(Fault::invalid(
-                "one message is taken at a time: the protocol has no batches any more",
-            ));
+            return Err(Fault::invalid("JSON-RPC batches are not supported; send one message per request"));
         }
         let fields: Fields = serde_json::from_slice(body).map_err(|error| match error.classify() {
             serde_json::error::Category::Data => {
-                Fault::invalid(format!("a message is one JSON object: {error}"))
+                Fault::invalid(format!("a message must be a JSON object: {error}"))
             }
             serde_json::error::Category::Io
             | serde_json::error::Category::Syntax
             | serde_json::error::Category::Eof => Fault::unreadable(format!("Parse error: {error}")),
         })?;
         if fields.text("jsonrpc").as_deref() != Some("2.0") {
-            return Err(Fault::invalid("a message says \"jsonrpc\": \"2.0\""));
+            return Err(Fault::invalid("`jsonrpc` must be \"2.0\""));
         }
         let is_id = |id: &RawValue| {
             id.get().starts_with(['"', '-']) || id.get().starts_with(|c: char| c.is_ascii_digit())
         };
-        // Who could not read a request does not know its id.
+        // The error response to an unparsable request has a null ID.
         let is_lost = fields.get("error").is_some() && fields.get("method").is_none();
         let has_id = match fields.get("id") {
             Some(id) if is_lost && id.get() == "null" => true,
-            Some(id) if !is_id(id) => return Err(Fault::invalid("`id` is text or a number")),
+            Some(id) if !is_id(id) => return Err(Fault::invalid("`id` must be a string or a number")),
             id => id.is_some(),
         };
         let kind = match (fields.get("method"), has_id) {
             (None, true) if fields.get("result").is_some() != fields.get("error").is_some() => Kind::Answer,
-            (None, _) => return Err(Fault::invalid("a message has a `method`, or an `id` with a result")),
+            (None, _) => return Err(Fault::invalid("expected `method`, or `id` with `result` or `error`")),
             (Some(_), has_id) => {
-                let method = fields.text("method").ok_or_else(|| Fault::invalid("`method` is text"))?;
+                let method = fields.text("method").ok_or_else(|| Fault::invalid("`method` must be a string"))?;
                 if has_id { Kind::Request { method } } else { Kind::Notification { method } }
             }
         };
         let params = match fields.get("params") {
             Some(params) if params.get() != "null" => Fields::read(params)
-                .ok_or_else(|| Fault::invalid("`params` is one object that names nothing twice"))?,
+                .ok_or_else(|| Fault::invalid("`params` must be an object without duplicate keys"))?,
             Some(_) | None => Fields::default(),
         };
         if let Some(name) = fields.names().chain(params.names()).find(|name| is_misspelt(name)) {
-            return Err(Fault::invalid(format!("`{name}` is written in other letters")));
+            return Err(Fault::invalid(format!("`{name}` has the wrong letter case")));
         }
         Ok(Self { fields, kind })
     }
 
-    /// An answer that everything went well.
+    /// Encodes a success response.
     pub fn result(id: &RawValue, result: &(impl Serialize + ?Sized)) -> Vec<u8> {
         format!(r#"{{"jsonrpc":"2.0","id":{id},"result":{}}}"#, raw(result)).into_bytes()
     }
 
-    /// A request of the gateway's own.
+    /// Encodes a request that the gateway originates.
     pub fn request(id: u64, method: &str, params: &(impl Serialize + ?Sized)) -> Bytes {
         format!(r#"{{"jsonrpc":"2.0","id":{id},"method":{},"params":{}}}"#, raw(method), raw(params)).into()
     }
 
-    /// What it is for.
+    /// The type of the message.
     pub fn kind(&self) -> &Kind {
         &self.kind
     }
 
-    /// What it is called by.
+    /// The method name, or an empty string for a response.
     pub fn method(&self) -> &str {
         match &self.kind {
             Kind::Request { method } | Kind::Notification { method } => method,
@@ -102,59 +100,60 @@ impl Message {
         }
     }
 
-    /// What answers to it say again.
+    /// The ID that links a request and its response.
     pub fn id(&self) -> Option<&RawValue> {
         self.fields.get("id")
     }
 
-    /// Gives it another id.
+    /// Replaces the ID.
     pub fn set_id(&mut self, id: &RawValue) {
         self.fields.set("id", id);
     }
 
-    /// What it says beside its method; empty if it says nothing.
+    /// The `params` object, or an empty object if there is none.
     pub fn params(&self) -> Fields {
         self.fields.object("params").unwrap_or_default()
     }
 
-    /// Changes that. What says nothing stays so.
+    /// Edits `params`, if present.
     pub fn edit_params(&mut self, change: impl FnOnce(&mut Fields)) {
         self.fields.edit("params", change);
     }
 
-    /// Says something else.
+    /// Replaces `params`.
     pub fn set_params(&mut self, params: &Fields) {
         self.fields.set("params", params);
     }
 
-    /// What came of the request, if it went well.
+    /// The `result` of a success response.
     pub fn outcome(&self) -> Option<Fields> {
         self.fields.object("result")
     }
 
-    /// Changes that.
+    /// Edits `result`, if present.
     pub fn edit_result(&mut self, change: impl FnOnce(&mut Fields)) {
         self.fields.edit("result", change);
     }
 
-    /// What went wrong.
+    /// The `error` of an error response.
     pub fn error(&self) -> Option<Fields> {
         self.fields.object("error")
     }
 
-    /// As it is sent.
+    /// Serializes the message.
     pub fn to_json(&self) -> Vec<u8> {
         Box::<str>::from(raw(&self.fields)).into_string().into_bytes()
     }
 }
 
-/// Some servers read names without regard to case: what was looked at here could be another there.
+/// Whether `name` differs only in case from a member that the gateway inspects. Some servers match names
+/// case-insensitively, and could see a different value than the gateway checked.
 fn is_misspelt(name: &str) -> bool {
     const LOOKED_AT: [&str; 8] = ["id", "method", "params", "name", "uri", "ref", "taskId", "_meta"];
     LOOKED_AT.iter().any(|known| known.eq_ignore_ascii_case(name) && *known != name)
 }
 
-/// Whether two ids are one, however they are spelled.
+/// Whether two IDs are equal as JSON values, regardless of escaping.
 pub fn is_same_id(one: &RawValue, other: &RawValue) -> bool {
     let value = |id: &RawValue| serde_json::from_str::<serde_json::Value>(id.get()).ok();
     one.get() == other.get() || value(one).is_some_and(|one| Some(one) == value(other))

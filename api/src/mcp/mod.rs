@@ -1,11 +1,11 @@
-//! Model Context Protocol: servers of tools that appear to clients as one.
+//! Model Context Protocol (MCP): presents several MCP servers to clients as one.
 //!
-//! Messages pass as their senders wrote them, but for the names and ids that have to tell servers apart. No type of the protocol
-//! is spelled out here, so that what it gains later passes, too.
+//! Messages are forwarded unchanged, except for the names and IDs that must identify a server. The protocol's types are
+//! not modelled here, so fields from later versions are forwarded too.
 //!
 //! ```text
-//! client ─ Message ─ Naming::inward ─▶ server
-//! client ◀ Relay ── Naming::outward ── server     merge: what several servers say at once
+//! client ─ Message ─ Naming::rewrite_for_server ─▶ server
+//! client ◀ Relay ─── Naming::rewrite_for_client ── server     merge: combines the results of several servers
 //! ```
 
 mod fault;
@@ -24,23 +24,23 @@ pub use message::{Kind, Message, is_same_id};
 pub use naming::{Naming, Subject};
 pub use relay::{ACKNOWLEDGED, Block, LISTEN, Reader, Relay};
 
-/// Where a request of the stateless protocol says which version it is in.
+/// The `_meta` key for the protocol version of a stateless request.
 pub const VERSION_META: &str = "io.modelcontextprotocol/protocolVersion";
-/// What its client can be asked.
+/// The `_meta` key for the client's capabilities.
 pub const CAPABILITIES_META: &str = "io.modelcontextprotocol/clientCapabilities";
-/// Who its client is.
+/// The `_meta` key for the client's name and version.
 pub const CLIENT_META: &str = "io.modelcontextprotocol/clientInfo";
 /// The newest version, and the first without sessions.
 pub const STATELESS: &str = "2026-07-28";
-/// Versions with sessions that are spoken here, the newest first.
+/// The supported versions that use sessions, newest first.
 pub const WITH_SESSIONS: [&str; 3] = ["2025-11-25", "2025-06-18", "2025-03-26"];
 
-/// Whether a version has no sessions. Versions are dates.
+/// Whether a protocol version is stateless. Versions are dates, so they compare as strings.
 pub fn is_stateless(version: &str) -> bool {
     version >= STATELESS
 }
 
-/// What a list is of: the member of its result that has the entries. None: the method lists nothing.
+/// The result member that contains the entries of a list method, or `None` for other methods.
 pub fn list_of(method: &str) -> Option<&'static str> {
     match method {
         "tools/list" => Some("tools"),

@@ -1,4 +1,4 @@
-//! How one server's names and ids appear to clients, and how they are turned back: `server__tool`, `server+file:///a`.
+//! Maps between an MCP server's names and IDs and those that clients see: `server__tool`, `server+file:///a`.
 
 use serde_json::value::RawValue;
 
@@ -6,14 +6,14 @@ use super::fields::{Fields, raw};
 use super::list_of;
 use super::message::{Kind, Message};
 
-/// Between a server's name and that of its tool.
+/// Separates the server name from a tool name, prompt name or task ID.
 const BETWEEN: &str = "__";
-/// Resources that hosts show as pages (MCP Apps) are known by their scheme.
+/// The URI scheme of MCP Apps resources. It must be preserved, because hosts recognize these resources by it.
 const PAGE: &str = "ui://";
-/// Where a task is named that a message belongs to.
+/// The `_meta` key that identifies the task to which a message belongs.
 const TASK_META: &str = "io.modelcontextprotocol/related-task";
 
-/// What a request is about, where that tells whose it is.
+/// The object that a request refers to, which determines the server that receives the request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Subject {
     /// A tool, by its name.
@@ -26,21 +26,21 @@ pub enum Subject {
     Task(String),
 }
 
-/// See the file's purpose.
+/// The name mapping for one MCP server.
 #[derive(Clone, Debug)]
 pub struct Naming {
     /// The server's name.
     pub server: String,
-    /// Which one of the route's it is.
+    /// The server's index in the route.
     pub place: usize,
-    /// Its tools and prompts are named after it.
+    /// Tool and prompt names are prefixed with the server's name.
     pub is_prefixed: bool,
-    /// It is the only one, and has its own names: nothing changes.
+    /// The route has only this server and uses no prefix, so nothing is rewritten.
     pub is_plain: bool,
 }
 
 impl Subject {
-    /// What a request is about.
+    /// Extracts the subject of a request.
     pub fn of(message: &Message) -> Option<Self> {
         let params = message.params();
         match message.method() {
@@ -60,12 +60,12 @@ impl Subject {
         }
     }
 
-    /// Whether a request of this method has to say what it is about.
+    /// Whether requests with this method must have a subject.
     pub fn is_needed(method: &str) -> bool {
         matches!(method, "tools/call" | "prompts/get" | "resources/read")
     }
 
-    /// As it is written.
+    /// The name, URI or ID.
     pub fn text(&self) -> &str {
         match self {
             Self::Tool(text) | Self::Prompt(text) | Self::Resource(text) | Self::Task(text) => text,
@@ -74,7 +74,8 @@ impl Subject {
 }
 
 impl Naming {
-    /// What the server calls it. None: it is another's. A server without prefixes may own any tool.
+    /// Converts a client-facing subject to the server's form. Returns `None` if it belongs to another server. A server
+    /// without a prefix can own any tool.
     pub fn inner(&self, subject: &Subject) -> Option<Subject> {
         if self.is_plain {
             return Some(subject.clone());
@@ -95,7 +96,7 @@ impl Naming {
         }
     }
 
-    /// Writes into a request what the server calls its subject.
+    /// Replaces the subject of a request with the server's form of it.
     pub fn inward(&self, message: &mut Message, inner: &Subject) {
         if self.is_plain {
             return;
@@ -112,7 +113,8 @@ impl Naming {
         }
     }
 
-    /// Turns what the server says of its own accord, or in answer to `asked`, into what clients know.
+    /// Rewrites a server's message to use client-facing names and IDs. For a response, `request_method` is the method
+    /// of its request.
     pub fn outward(&self, message: &mut Message, asked: &str) {
         if self.is_plain {
             return;
@@ -149,7 +151,7 @@ impl Naming {
         }
     }
 
-    /// What clients know the entry of a list by, as the server calls it: a tool's or prompt's name, a resource's URI.
+    /// The server's identifier of a list entry: the name of a tool or prompt, or the URI of a resource.
     pub fn entry_name(method: &str, entry: &Fields) -> String {
         let member = match method {
             "tools/list" | "prompts/list" => "name",
@@ -159,7 +161,7 @@ impl Naming {
         entry.text(member).unwrap_or_default()
     }
 
-    /// An entry of a list as clients see it.
+    /// Rewrites a list entry to use client-facing names.
     pub fn entry(&self, method: &str, entry: &mut Fields) {
         if self.is_plain {
             return;
@@ -178,7 +180,7 @@ impl Naming {
         }
     }
 
-    /// Whose answer it is that a client gives, and the id that the server knows.
+    /// Splits the ID of a client's response into the server index and the server's request ID.
     pub fn inner_id(id: &RawValue) -> Option<(usize, Box<RawValue>)> {
         let text: String = serde_json::from_str(id.get()).ok()?;
         let (place, id) = text.split_once(':')?;
@@ -227,7 +229,7 @@ impl Naming {
         }
     }
 
-    /// A block of content may name a resource, or have one in it.
+    /// Rewrites a content block, which can link to a resource or embed one.
     fn block(&self, block: &mut Fields) {
         block.edit_text("uri", |uri| self.uri(uri));
         block.edit("resource", |resource| resource.edit_text("uri", |uri| self.uri(uri)));

@@ -1,4 +1,4 @@
-//! Streams of messages: server-sent events, of which each has one message, an id to go on from, or both.
+//! Relays MCP streams: server-sent events that each contain a message, an ID for resumption, or both.
 
 use std::io::Write as _;
 
@@ -10,24 +10,24 @@ use crate::error::Malformed;
 use crate::framing::sse::{self, Splitter};
 use serde_json::value::RawValue;
 
-/// How a client without a session hears what servers say of their own accord.
+/// The method with which a stateless client subscribes to server notifications.
 pub const LISTEN: &str = "subscriptions/listen";
-/// The first that it hears then.
+/// The first notification of a subscription.
 pub const ACKNOWLEDGED: &str = "notifications/subscriptions/acknowledged";
 
 /// One event.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Block {
-    /// The stream can be taken up after it.
+    /// The event ID from which the stream can be resumed.
     pub id: Option<String>,
-    /// How long a client waits before it does, in milliseconds.
+    /// The reconnection delay in milliseconds.
     pub retry: Option<u64>,
-    /// The message, if it has one.
+    /// The message. Empty if the event has none.
     pub data: Vec<u8>,
 }
 
 impl Block {
-    /// Adds it to a stream.
+    /// Appends the encoded event to `out`.
     pub fn write(&self, out: &mut Vec<u8>) {
         let Self { id, retry, data } = self;
         if let Some(id) = id {
@@ -48,7 +48,7 @@ impl Block {
     }
 }
 
-/// Cuts a stream into events.
+/// Splits a stream into events.
 #[derive(Debug)]
 pub struct Reader(Splitter);
 
@@ -59,7 +59,7 @@ impl Default for Reader {
 }
 
 impl Reader {
-    /// Reads on. Comments and empty events are left out.
+    /// Processes a chunk and returns its complete events, without comments and empty events.
     pub fn feed(&mut self, chunk: &[u8]) -> Result<Vec<Block>, Malformed> {
         let (mut blocks, mut at) = (Vec::new(), 0);
         while let Some((lines, is_first)) = self.0.next_block(chunk, &mut at)? {
@@ -82,27 +82,27 @@ impl Reader {
     }
 }
 
-/// A server's stream on its way to a client.
+/// Rewrites one MCP server's stream for a client.
 #[derive(Debug)]
 pub struct Relay {
     reader: Reader,
     naming: Naming,
-    /// The method and id of the request that it answers; none: the server speaks of its own accord.
+    /// The method and ID of the request that the stream responds to, or `None` for a server-initiated stream.
     asked: Option<(String, Box<RawValue>)>,
-    /// The client speaks without sessions, and the server with them.
+    /// The client is stateless, but the server uses sessions.
     becomes_stateless: bool,
-    /// It wants to hear what the server logs.
+    /// The client wants the server's log notifications.
     hears_log: bool,
-    /// What a client without a session knows the stream by.
+    /// The ID of a stateless client's subscription.
     subscription: Option<Box<RawValue>>,
-    /// The server said that one of its lists is another now.
+    /// The server has sent a `list_changed` notification.
     pub has_changed: bool,
-    /// Notices of progress that were heard.
+    /// The number of progress notifications received.
     pub progress: u64,
 }
 
 impl Relay {
-    /// For one stream of a server.
+    /// Creates a relay for one stream.
     pub fn new(naming: Naming, asked: Option<(String, Box<RawValue>)>) -> Self {
         Self {
             reader: Reader::default(),
@@ -116,24 +116,24 @@ impl Relay {
         }
     }
 
-    /// For a client that speaks without sessions, of a server that has them.
+    /// Configures conversion from a server with sessions to a stateless client.
     #[must_use]
     pub fn becoming_stateless(self, becomes_stateless: bool, hears_log: bool) -> Self {
         Self { becomes_stateless, hears_log, ..self }
     }
 
-    /// For a client without a session that listens to a server with them, by the id of its request.
+    /// Sets the subscription ID, which is the ID of a stateless client's listen request to a server with sessions.
     #[must_use]
     pub fn subscribed(self, id: Box<RawValue>) -> Self {
         Self { subscription: Some(id), ..self }
     }
 
-    /// Whether everything goes on as it came.
+    /// Whether all messages are forwarded unchanged.
     pub fn changes_nothing(&self) -> bool {
         self.naming.is_plain && !self.becomes_stateless && self.subscription.is_none()
     }
 
-    /// What the client is to get of this.
+    /// Processes a chunk and appends the output for the client to `out`.
     pub fn feed(&mut self, chunk: &[u8], marks: &mut Marks, out: &mut Vec<u8>) -> Result<(), Malformed> {
         for Block { id, retry, data } in self.reader.feed(chunk)? {
             let id = id.map(|id| {
@@ -152,7 +152,7 @@ impl Relay {
         Ok(())
     }
 
-    /// One message as its client is to get it; none: it is not for it. What can't be read is the client's to judge.
+    /// Rewrites one message for the client, or returns `None` to drop it. An unparsable message is forwarded unchanged.
     pub fn message(&mut self, data: Vec<u8>) -> Option<Vec<u8>> {
         let Ok(mut message) = Message::read(&data) else { return Some(data) };
         let asked = self.asked.as_ref().map_or("", |(method, _)| method);
@@ -162,7 +162,8 @@ impl Relay {
             return Some(data);
         }
         if asked == LISTEN && (*message.kind() == Kind::Answer || message.method() == ACKNOWLEDGED) {
-            return None; // It is one of several that are listened to: the client was told already, and the others go on.
+            // The subscription spans several servers: it is already acknowledged, and outlives this stream.
+            return None;
         }
         if self.becomes_stateless && !self.hears_log && message.method() == "notifications/message" {
             return None;

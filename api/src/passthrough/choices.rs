@@ -1,4 +1,4 @@
-//! Chat and legacy completions: chunks of choices, then a usage chunk where it was asked for, then `[DONE]`.
+//! Meters chat and legacy completions. A stream has choice chunks, then a usage chunk if requested, then `[DONE]`.
 
 use std::fmt;
 
@@ -22,14 +22,14 @@ use crate::wire::Wire;
 /// The data of the terminal event.
 pub(super) const DONE: &[u8] = b"[DONE]";
 
-/// Which of the two endpoints writes.
+/// The endpoint that produces the stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     Chat,
     Completions,
 }
 
-/// Whether the client is to see the chunk with the usage.
+/// Whether the usage chunk is forwarded to the client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum UsageChunk {
     /// The client asked for it.
@@ -38,14 +38,14 @@ pub(crate) enum UsageChunk {
     Hidden,
 }
 
-/// Watches a stream of choices.
+/// Observes a chat or legacy completions stream.
 pub(crate) struct WatchChoices {
     kind: Kind,
     usage_chunk: UsageChunk,
-    /// Of the first chunk that has one, for chunks of our own.
+    /// Copied from the first chunk that has an ID, for use in chunks that the gateway generates.
     id: String,
     created: u64,
-    /// One bit a choice: seen at all, seen to finish.
+    /// Bitsets of the choices that have started and finished.
     started: u128,
     finished: u128,
 }
@@ -72,7 +72,7 @@ impl WatchChoices {
         self.started != 0 && self.started == self.finished & self.started
     }
 
-    /// Choices that are still being written, or the first if none was begun.
+    /// The indexes of unfinished choices, or index 0 if no choice has started.
     fn open_choices(&self) -> impl Iterator<Item = u32> {
         let open = if self.started == 0 { 1 } else { self.started & !self.finished };
         (0..u128::BITS).filter(move |index| open >> index & 1 == 1)
@@ -147,7 +147,7 @@ impl Watch for WatchChoices {
     }
 }
 
-/// A chunk, or a whole answer of these endpoints and of embeddings, as far as it is read.
+/// The metered fields of a chunk, or of a complete completions or embeddings response.
 #[derive(Deserialize)]
 pub(super) struct Chunk<'a> {
     #[serde(borrow, default)]
@@ -181,7 +181,7 @@ impl Chunk<'_> {
     }
 }
 
-/// The list of choices, summed up while it is read.
+/// A summary of the `choices` array, computed during deserialization.
 #[derive(Default)]
 struct Choices {
     is_empty_list: bool,
@@ -198,18 +198,18 @@ struct Choice {
     index: Count,
     delta: Option<Said>,
     message: Option<Said>,
-    /// Of a legacy completion.
+    /// Legacy completions only.
     text: TextBytes,
     finish_reason: Present,
 }
 
-/// A message or a part of one.
+/// A message or a message delta.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Said {
     content: TextBytes,
     refusal: TextBytes,
-    /// The same text goes by two names, with some servers by both at once.
+    /// Two names for the same text. Some servers send both.
     reasoning: TextBytes,
     reasoning_content: TextBytes,
     tool_calls: ToolCalls,
@@ -231,7 +231,7 @@ struct Call {
     input: TextBytes,
 }
 
-/// Bytes of arguments over all calls.
+/// The total argument bytes of all tool calls.
 #[derive(Default)]
 struct ToolCalls(u64);
 
@@ -278,7 +278,7 @@ impl<'de> Visitor<'de> for ChoicesVisitor {
     fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<Choices, A::Error> {
         let mut choices = Choices { is_empty_list: true, ..Choices::default() };
         while let Some(choice) = seq.next_element::<Choice>()? {
-            // Choices past the last bit share it; no provider offers that many.
+            // Choices above index 127 share the last bit. No provider allows that many.
             let bit = 1_u128 << choice.index.0.unwrap_or(0).min(u64::from(u128::BITS - 1));
             choices.is_empty_list = false;
             choices.started |= bit;

@@ -1,4 +1,4 @@
-//! Cohere's chat: blocks one after the other, and a last event that says why the answer ended and what it cost.
+//! Meters Cohere chat responses. A stream has sequential blocks, then a final event with the stop reason and usage.
 
 use bytes::Bytes;
 use serde::Deserialize;
@@ -13,10 +13,10 @@ use crate::error::ApiError;
 use crate::framing::sse::Event;
 use crate::seen::Seen;
 
-/// Watches a stream of Cohere's chat.
+/// Observes a Cohere chat stream.
 #[derive(Default)]
 pub(crate) struct WatchCohere {
-    /// The event that is to end the open block, and that block's index.
+    /// The name of the event that closes the open block, and the block's index.
     open: Option<(&'static str, u64)>,
 }
 
@@ -66,7 +66,7 @@ fn end(end: &EndWritten<'_>) -> Bytes {
     written(EndWritten::NAME, &dialects::written(end))
 }
 
-/// An event, as far as all are read.
+/// The fields that are read from every event.
 #[derive(Deserialize)]
 struct Step<'a> {
     #[serde(borrow, default)]
@@ -78,7 +78,7 @@ struct Step<'a> {
 
 #[derive(Deserialize)]
 struct Delta {
-    /// Pieces have no other texts than what was generated.
+    /// All strings in a delta are generated output.
     #[serde(default)]
     message: TextBytes,
 }
@@ -101,7 +101,7 @@ impl Last<'_> {
     }
 }
 
-/// A whole answer, as far as the meter reads it.
+/// The metered fields of a complete response.
 #[derive(Deserialize)]
 pub(super) struct Answer {
     #[serde(default)]

@@ -1,4 +1,4 @@
-//! Whole answers of Bedrock's Converse. Its streams are always translated.
+//! Meters complete responses of Bedrock's Converse API. Its streams are always translated.
 
 use serde::Deserialize;
 
@@ -7,7 +7,7 @@ use crate::canonical::Usage;
 use crate::dialects::bedrock_converse::UsageRead;
 use crate::seen::Seen;
 
-/// An answer, as far as the meter reads it.
+/// The metered fields of a response.
 #[derive(Deserialize)]
 pub(super) struct Answer {
     output: Option<Output>,

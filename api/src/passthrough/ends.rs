@@ -1,8 +1,8 @@
-//! A long answer's model and usage, read from its two ends: most of its bytes are one string or one list of numbers in
-//! between, and reading those only to find the usage would cost more than all else that the gateway does with them.
+//! Fast path that reads the model and usage from the start and end of a long response. The middle is mostly one string
+//! or array of numbers, and parsing it would cost more than all other work on the response.
 //!
-//! This is sound because an unescaped `"usage"` cannot stand inside a string, and because an object that closes with
-//! the body's last byte is the top-level one. What does not fit is left to the full reading.
+//! This is correct because an unescaped `"usage"` cannot occur inside a string, and an object that closes at the body's
+//! last byte is the top-level object. Other layouts fall back to a full parse.
 
 use std::fmt;
 
@@ -15,12 +15,12 @@ use crate::borrowed::Text;
 use crate::seen::Seen;
 use crate::wire::Wire;
 
-/// Shorter bodies are read whole: there is little in between.
+/// Shorter bodies are parsed in full, because there is little to skip.
 const LONG: usize = 256;
-/// A usage with all its details is a few hundred bytes; whatever stands behind it is short too.
+/// A detailed usage object is a few hundred bytes, and the members after it are short too.
 pub(crate) const LONGEST_TAIL: usize = 8 * 1024;
 
-/// Notes model and usage of the answer `body`. False: nothing was noted, and it has to be read whole.
+/// Records the model and usage of `body`. Returns false, without recording anything, if a full parse is needed.
 pub(super) fn note(body: &[u8], seen: &mut Seen) -> bool {
     if body.len() < LONG {
         return false;
@@ -35,7 +35,7 @@ pub(super) fn note(body: &[u8], seen: &mut Seen) -> bool {
     true
 }
 
-/// Notes the usage of a response that was too large to keep, given its last bytes.
+/// Records the usage of a response that was too large to buffer, given its last bytes.
 pub(crate) fn note_tail(wire: Wire, tail: &[u8], seen: &mut Seen) {
     if let Some(object) = usage_object(tail) {
         let _without_usage_it_is_estimated = super::whole::note(wire, &object, seen);
@@ -50,10 +50,10 @@ fn usage_object(body: &[u8]) -> Option<Vec<u8>> {
     Some([b"{", &tail[at..]].concat())
 }
 
-/// The model, if it stands before what is long.
+/// Returns the model if it precedes `choices` or `data`.
 fn model(body: &[u8]) -> Option<String> {
     let mut head = Head { model: None };
-    // The walk is broken off on purpose, with an error, once the model is found.
+    // The visitor stops early on purpose, which makes the deserializer return an error.
     let _broken_off = serde_json::Deserializer::from_slice(body).deserialize_map(&mut head);
     head.model
 }

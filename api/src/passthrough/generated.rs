@@ -1,4 +1,5 @@
-//! Gemini's generated content: chunks that are answers each, with cumulative usage, and no event at the end.
+//! Meters Gemini responses. Each chunk has the shape of a complete response, usage is cumulative, and there is no
+//! terminal event.
 
 use bytes::Bytes;
 use serde::Deserialize;
@@ -16,16 +17,16 @@ use crate::searches;
 use crate::seen::Seen;
 use crate::wire::Wire;
 
-/// Watches a stream of generated content.
+/// Observes a Gemini stream.
 #[derive(Default)]
 pub(crate) struct WatchGenerated {
     id: String,
-    /// One bit a candidate: seen at all, seen to finish.
+    /// Bitsets of the candidates that have started and finished.
     begun: u128,
     finished: u128,
 }
 
-/// Notes what the whole answer `body` says.
+/// Records the stats of a complete response.
 pub(super) fn note(body: &[u8], seen: &mut Seen) -> serde_json::Result<()> {
     serde_json::from_slice::<Chunk<'_>>(body).map(|answer| answer.note(seen))
 }
@@ -59,7 +60,7 @@ impl Watch for WatchGenerated {
         Fate::Pass
     }
 
-    /// Nothing is missing once every candidate has said why it ended.
+    /// The stream is complete once every candidate has a finish reason.
     fn missing_end(&self) -> Option<Bytes> {
         self.all_finished().then(Bytes::new)
     }
@@ -91,7 +92,7 @@ impl WatchGenerated {
     }
 }
 
-/// An answer, as far as it is read.
+/// The metered fields of a chunk or complete response.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Chunk<'a> {
@@ -126,7 +127,7 @@ struct Content {
 #[serde(default, rename_all = "camelCase")]
 struct Part {
     text: TextBytes,
-    /// Without its punctuation, since arguments are JSON here.
+    /// The arguments are a JSON object, so only their string values are counted.
     function_call: Option<Call>,
     executable_code: TextBytes,
     inline_data: Present,

@@ -1,7 +1,8 @@
-//! Sound and images: speech, transcripts and pictures. Their streams have typed events, of which the last of each thing
-//! made (`speech.audio.done`, `transcript.text.done`, `image_edit.completed`) alone bears the usage.
+//! Meters speech, transcription and image responses. Their streams have typed events, and only the last event of each
+//! output (`speech.audio.done`, `transcript.text.done`, `image_edit.completed`) has usage.
 //!
-//! Some count time in place of tokens, and some count nothing: then `Seen::likely` stands in.
+//! Some providers report a duration instead of tokens, and some report nothing. `ResponseStats::estimate` is used in
+//! those cases.
 
 use bytes::Bytes;
 use serde::Deserialize;
@@ -19,12 +20,12 @@ use crate::framing::sse::Event;
 use crate::modalities;
 use crate::seen::Seen;
 
-/// Watches a stream of sound, of what was said, or of pictures.
+/// Observes a speech, transcription or image stream.
 pub(crate) struct WatchMedia;
 
 impl Watch for WatchMedia {
     fn observe(&mut self, event: &Event<'_>, seen: &mut Seen) -> Fate {
-        // The last word of those who stream transcripts as chat.
+        // Some servers stream transcripts in the chat format, which ends with `[DONE]`.
         if *event.data == *DONE {
             seen.complete = true;
             return Fate::Pass;
@@ -55,14 +56,15 @@ impl Watch for WatchMedia {
         written("", &error.render(Dialect::OpenAi, request_id))
     }
 
-    /// Nobody can cap how long these are, so all of it was held before; who gets here nevertheless is told the truth.
+    /// Media output cannot be capped, so its full cost is reserved in advance. If the budget still runs out, the client
+    /// gets an error.
     fn landing(&self, _usage: &Usage, _seen: &Seen) -> Bytes {
-        let message = "the budget that pays for this answer is used up".to_owned();
+        let message = "the budget for this request is exhausted".to_owned();
         self.error(&ApiError::of_kind(ErrorKind::QuotaExhausted, message), "")
     }
 }
 
-/// Notes a whole transcript: JSON, or the text itself (`text`, `srt`, `vtt`).
+/// Records a complete transcript, which is JSON or plain text (`text`, `srt`, `vtt`).
 pub(super) fn note_transcript(body: &[u8], seen: &mut Seen) -> serde_json::Result<()> {
     if body.trim_ascii_start().first() != Some(&b'{') {
         seen.count(body.len() as u64);
@@ -79,14 +81,14 @@ pub(super) fn note_transcript(body: &[u8], seen: &mut Seen) -> serde_json::Resul
     Ok(())
 }
 
-/// Tokens, or how long it sounds.
+/// Records usage that is given in tokens or in seconds of audio.
 fn note_usage(raw: &RawValue, seen: &mut Seen) {
     if let Ok(Time { seconds: seconds @ Count(Some(_)) }) = serde_json::from_str(raw.get()) {
         return note_seconds(seconds, seen);
     }
     let Ok(tokens) = serde_json::from_str::<OpenAiTokens>(raw.get()) else { return };
     let usage = tokens.usage();
-    // Of several pictures each is counted alone.
+    // With several images, each one reports its usage separately.
     let by_modality = modalities::of_usage(raw.get().as_bytes());
     (seen.usage, seen.modalities) = match seen.usage {
         Some(before) if seen.complete => (Some(plus(&before, &usage)), seen.modalities.plus(by_modality)),
@@ -113,17 +115,17 @@ fn plus(one: &Usage, other: &Usage) -> Usage {
     }
 }
 
-/// An event, as far as it is read.
+/// The metered fields of an event.
 #[derive(Deserialize)]
 struct Step<'a> {
     #[serde(borrow, default)]
     r#type: Text<'a>,
     #[serde(borrow, default)]
     model: Text<'a>,
-    /// Text. Sound and pictures have other names.
+    /// Transcript text. Audio and image data use other fields.
     #[serde(default)]
     delta: TextBytes,
-    /// As vLLM streams transcripts.
+    /// vLLM streams transcripts in this field.
     #[serde(default)]
     choices: TextBytes,
     #[serde(borrow)]

@@ -1,4 +1,4 @@
-//! Anthropic's Messages: `message_start`, blocks, `message_delta` with cumulative usage, `message_stop`.
+//! Meters Anthropic Messages streams: `message_start`, blocks, `message_delta` with cumulative usage, `message_stop`.
 
 use bytes::Bytes;
 use serde::Deserialize;
@@ -15,11 +15,11 @@ use crate::searches;
 use crate::seen::Seen;
 use crate::wire::Wire;
 
-/// Watches a stream of Messages. A stream without `message_start`, as some servers send, is taken too.
+/// Observes a Messages stream. Accepts streams without `message_start`, which some servers omit.
 #[derive(Default)]
 pub(crate) struct WatchMessages {
     tokens: AnthropicTokens,
-    /// The block that was begun and not ended; blocks follow one another.
+    /// The index of the unfinished block. Blocks do not overlap.
     open_block: Option<u64>,
 }
 
@@ -93,7 +93,7 @@ impl WatchMessages {
     }
 }
 
-/// An event, as far as it is read.
+/// The metered fields of an event.
 #[derive(Deserialize)]
 struct Step<'a> {
     #[serde(borrow, default)]

@@ -1,12 +1,12 @@
-//! Streams that leave as they came, watched while they pass.
+//! Meters responses that are forwarded without translation.
 //!
 //! ```text
-//! chunks ─▶ events ─▶ watch (usage, model, progress) ─▶ the same bytes, without the usage chunk that only we asked for
+//! chunks ─▶ events ─▶ observer (usage, model, progress) ─▶ the same bytes, minus a usage chunk that the gateway added
 //! ```
 //!
-//! What leaves are slices of what came. Only whole events leave: a client can do nothing with half of one, and a
-//! stream that has to be ended by us (`landing`, `error`) must not end inside one. An event that the watch cannot read
-//! passes and counts.
+//! The output consists of slices of the input. Only complete events are forwarded: a client cannot use a partial event,
+//! and the gateway may have to end the stream with its own events (`truncation_events`, `error`). An event that cannot
+//! be parsed is still forwarded and metered.
 
 use bytes::Bytes;
 
@@ -37,25 +37,26 @@ pub(crate) use messages::WatchMessages;
 pub(crate) use responses::WatchResponses;
 pub(crate) use tokens::{Groqs, OpenAiTokens};
 
-/// Whether an event leaves.
+/// Whether an event is forwarded to the client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fate {
     Pass,
     Hide,
 }
 
-/// Reads one wire format's events, and can speak it where the gateway has to end a stream.
+/// Meters the events of one wire format, and encodes the events with which the gateway ends a stream.
 pub(crate) trait Watch {
-    /// Takes note of an event with data.
+    /// Records an event that has data.
     fn observe(&mut self, event: &Event<'_>, seen: &mut Seen) -> Fate;
 
-    /// The upstream ended without its terminal event: what completes the stream, if nothing but that event is missing.
+    /// Called if the upstream ends without a terminal event. Returns the bytes that complete the stream, or `None` if
+    /// more than that event is missing.
     fn missing_end(&self) -> Option<Bytes>;
 
-    /// The protocol's error event.
+    /// Encodes the protocol's error event.
     fn error(&self, error: &ApiError, request_id: &str) -> Bytes;
 
-    /// The events that end the answer as cut at its length.
+    /// Encodes the events that end the response with a max-tokens stop reason.
     fn landing(&self, usage: &Usage, seen: &Seen) -> Bytes;
 }
 
@@ -66,13 +67,13 @@ struct Typed<'a> {
     r#type: Text<'a>,
 }
 
-/// One stream on its way through.
+/// The state of one passthrough stream.
 pub(crate) struct PassStream {
     splitter: Splitter,
     watch: Box<dyn Watch + Send>,
-    /// The beginning of an event whose end has not come.
+    /// The start of an incomplete event.
     held: Vec<Bytes>,
-    /// What happened to the last event, for a line feed that may still belong to it.
+    /// The action for the last event. It also applies to a trailing LF in the next chunk.
     last: Fate,
 }
 
@@ -114,7 +115,7 @@ impl PassStream {
         Ok(())
     }
 
-    /// The upstream has ended its body.
+    /// Handles the end of the upstream's body.
     pub(crate) fn finish(&mut self, seen: &mut Seen, out: &mut Vec<Bytes>) -> Result<(), Malformed> {
         let mut torn = false;
         if let Some(last) = self.splitter.rest().filter(|last| !last.data.is_empty()) {
@@ -135,7 +136,7 @@ impl PassStream {
     }
 }
 
-/// Whether an event whose blank line has not come lacks nothing else.
+/// Whether an unterminated event lacks only its blank line.
 fn is_whole(data: &[u8]) -> bool {
     data == choices::DONE || serde_json::from_slice::<serde::de::IgnoredAny>(data).is_ok()
 }
@@ -146,7 +147,7 @@ fn push(parts: &mut Vec<Bytes>, part: Bytes) {
     }
 }
 
-/// An event as text; `data` has no line ends, as JSON written by serde_json has none.
+/// Encodes a server-sent event. `data` must have no line breaks, which is true of serde_json's output.
 fn written(name: &str, data: &[u8]) -> Bytes {
     let mut event = Vec::with_capacity(name.len() + data.len() + 16);
     if !name.is_empty() {

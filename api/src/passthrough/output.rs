@@ -1,21 +1,21 @@
-//! What a stream of the Responses API has said so far, for the end that the gateway may have to give it: the last event
-//! repeats the whole output.
+//! Accumulates the output of a Responses API stream. The terminal event repeats the whole output, so the gateway needs
+//! it to truncate the stream.
 
 use bytes::Bytes;
 use serde_json::value::RawValue;
 
 use crate::edit::Draft;
 
-/// An answer that is longer is not kept, and its end by the gateway repeats none of it.
+/// Longer output is not retained, and a terminal event from the gateway then has empty output.
 const KEPT_OUTPUT_LIMIT_BYTES: usize = 256 * 1024;
 
-/// Items as they came, and the message that is being written.
+/// The completed output items and the message in progress.
 #[derive(Default)]
 pub(super) struct Output {
     done: Vec<Bytes>,
-    /// The item that was announced last, until it is done.
+    /// The item in progress.
     begun: Option<Bytes>,
-    /// Its text, as JSON has it between its quotes.
+    /// The text of that item, JSON-escaped and without quotes.
     text: String,
     length: usize,
 }
@@ -26,7 +26,7 @@ impl Output {
         self.begun = self.keep(item);
     }
 
-    /// `delta` is a JSON string. Strings of JSON can be joined as they are written.
+    /// Appends `delta`, a JSON string. Escaped strings can be concatenated without decoding.
     pub(super) fn say(&mut self, delta: &RawValue) {
         let inner = delta.get().strip_prefix('"').and_then(|rest| rest.strip_suffix('"')).unwrap_or_default();
         self.length += inner.len();
@@ -41,7 +41,7 @@ impl Output {
         self.done.extend(item);
     }
 
-    /// A list of items, the last of them cut short.
+    /// The output as a JSON array, with the item in progress marked as incomplete.
     pub(super) fn so_far(&self) -> Bytes {
         if !self.is_kept() {
             return Bytes::from_static(b"[]");

@@ -1,4 +1,4 @@
-//! Answers of Cohere's rerank: what was read is told beside what is billed, which is searches.
+//! Meters Cohere rerank responses. Cohere bills by searches, but also reports the tokens that it processed.
 
 use serde::Deserialize;
 
@@ -33,10 +33,10 @@ impl Ranking {
     }
 }
 
-/// Its schema says that counts may have fractions; they never do.
+/// Converts a count to an integer. Cohere's schema allows fractions, but they never occur.
 fn whole(count: Option<f64>) -> u64 {
     let count = count.unwrap_or(0.0).ceil();
-    // What is negative, or no number, is 0; what is too large is the largest.
+    // Negative values and NaN become 0, and values that are too large become `u64::MAX`.
     #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the cast saturates")]
     let whole = count as u64;
     whole

@@ -1,5 +1,5 @@
-//! The Responses API: typed events with numbers, ended by `response.completed`, `.incomplete` or `.failed`, which alone
-//! bears the usage. No `[DONE]`.
+//! Meters the Responses API. A stream has typed, numbered events and no `[DONE]`. It ends with `response.completed`,
+//! `.incomplete` or `.failed`, and only that event has usage.
 
 use bytes::Bytes;
 use serde::Deserialize;
@@ -19,15 +19,15 @@ use crate::seen::Seen;
 use crate::terms::Word;
 use crate::wire::Wire;
 
-/// The response object repeats the request's instructions and tools; one larger than this is not kept.
+/// The response object repeats the request's instructions and tools. A larger one is not retained.
 const KEPT_RESPONSE_LIMIT_BYTES: usize = 256 * 1024;
 
-/// Watches a stream of the Responses API.
+/// Observes a Responses API stream.
 #[derive(Default)]
 pub(crate) struct WatchResponses {
-    /// The response object as it was first sent, for a terminal event of our own.
+    /// The first response object, for a terminal event that the gateway generates.
     begun: Bytes,
-    /// What an event of our own would be numbered; some servers do not number theirs.
+    /// The sequence number for an event that the gateway generates. Some servers do not number their events.
     next_sequence: u64,
     output: Output,
 }
@@ -112,7 +112,7 @@ impl Watch for WatchResponses {
     }
 }
 
-/// An event, as far as it is read.
+/// The metered fields of an event.
 #[derive(Deserialize)]
 struct Step<'a> {
     #[serde(borrow, default)]
@@ -135,7 +135,7 @@ impl Step<'_> {
             || item.is_some_and(|item| !matches!(&*item.r#type, "message" | "reasoning"))
     }
 
-    /// Sound comes as text too, but is no text.
+    /// Audio deltas are base64 strings and do not count as text.
     fn output_bytes(&self) -> u64 {
         if self.r#type.ends_with(".delta") && &*self.r#type != "response.audio.delta" {
             let delta = self.delta.and_then(|delta| serde_json::from_str::<TextBytes>(delta.get()).ok());
@@ -146,7 +146,7 @@ impl Step<'_> {
     }
 }
 
-/// The response object, within a stream or alone.
+/// The response object, in a stream event or as a complete body.
 #[derive(Deserialize)]
 pub(super) struct Response<'a> {
     #[serde(borrow, default)]

@@ -1,4 +1,4 @@
-//! Usage as providers report it, read without copying, and written where the gateway ends a stream itself.
+//! Parses providers' usage objects without copying, and encodes usage for streams that the gateway ends.
 
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -7,8 +7,8 @@ use crate::borrowed::Count;
 use crate::canonical::Usage;
 use crate::terms::{Terms, Word};
 
-/// Usage of OpenAI's endpoints: `prompt_tokens` and `completion_tokens`, or in the Responses API `input_tokens` and
-/// `output_tokens`. Imitators put the cached part in places of their own.
+/// Usage in OpenAI's format: `prompt_tokens` and `completion_tokens`, or `input_tokens` and `output_tokens` in the
+/// Responses API. Some compatible servers report cached tokens in their own fields.
 #[derive(Clone, Copy, Debug, Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct OpenAiTokens {
@@ -27,7 +27,7 @@ pub(crate) struct OpenAiTokens {
     cached_tokens: Count,
 }
 
-/// Where Groq has the usage of a stream whose client did not ask for it: `x_groq` of the last chunk.
+/// The `x_groq` member of Groq's last chunk, which contains the usage if the client did not request it.
 /// <https://console.groq.com/docs/api-reference#chat-create>
 #[derive(Clone, Copy, Debug, Deserialize)]
 pub(crate) struct Groqs {
@@ -55,7 +55,7 @@ impl OpenAiTokens {
         let reported = first([self.completion_tokens, self.output_tokens]);
         let reasoning = first([written.reasoning_tokens]);
         let total = self.total_tokens.0;
-        // Some report reasoning beside the completion, not as a part of it; the total tells.
+        // Some servers exclude reasoning from the completion tokens. The total reveals this.
         let beside = reasoning > 0 && total == Some(input.saturating_add(reported).saturating_add(reasoning));
         let output = if beside { reported.saturating_add(reasoning) } else { reported };
         Usage {
@@ -70,8 +70,8 @@ impl OpenAiTokens {
     }
 }
 
-/// Usage of Anthropic's Messages. `input_tokens` excludes what was read from or written to a cache. A stream reports
-/// it more than once: each figure replaces the earlier one, a figure that is left out stays.
+/// Usage in Anthropic's format. `input_tokens` excludes cache reads and writes. A stream reports usage several times:
+/// each value replaces the earlier one, and omitted values are unchanged.
 #[derive(Clone, Copy, Debug, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct AnthropicTokens {
@@ -86,7 +86,7 @@ pub(super) struct AnthropicTokens {
     inference_geo: Option<Word>,
 }
 
-/// What was written to the cache, by how long it is kept.
+/// Cache writes by cache lifetime.
 #[derive(Clone, Copy, Debug, Default, Deserialize)]
 #[serde(default)]
 struct CacheCreation {
@@ -116,7 +116,7 @@ impl AnthropicTokens {
         self.inference_geo = newer.inference_geo.or(self.inference_geo);
     }
 
-    /// What the tokens are billed by. None: it is not said.
+    /// The billing terms, or `None` if the usage reports none.
     pub(super) fn terms(&self) -> Option<Terms> {
         let Self { service_tier, speed, inference_geo, .. } = *self;
         let tier = speed.unwrap_or_default().or(service_tier.unwrap_or_default());
@@ -143,7 +143,7 @@ impl AnthropicTokens {
     }
 }
 
-/// As chat and legacy completions write it.
+/// Encodes usage for chat and legacy completions.
 pub(super) fn of_choices(usage: &Usage) -> Value {
     json!({
         "prompt_tokens": usage.input,
@@ -157,7 +157,7 @@ pub(super) fn of_choices(usage: &Usage) -> Value {
     })
 }
 
-/// As the Responses API writes it.
+/// Encodes usage for the Responses API.
 pub(super) fn of_response(usage: &Usage) -> Value {
     json!({
         "input_tokens": usage.input,
@@ -171,7 +171,7 @@ pub(super) fn of_response(usage: &Usage) -> Value {
     })
 }
 
-/// As Anthropic's `message_delta` writes it.
+/// Encodes usage for Anthropic's `message_delta`.
 pub(super) fn of_message(usage: &Usage) -> Value {
     let uncached = usage.input.saturating_sub(usage.cached_input).saturating_sub(usage.cache_creation_input);
     json!({
@@ -182,7 +182,7 @@ pub(super) fn of_message(usage: &Usage) -> Value {
     })
 }
 
-/// The first figure that was given.
+/// The first count that is present, or 0.
 fn first<const N: usize>(counts: [Count; N]) -> u64 {
     counts.iter().find_map(|count| count.0).unwrap_or(0)
 }

@@ -1,4 +1,4 @@
-//! Answers that are not streamed: read once, when they are whole, for the meter's sake.
+//! Meters unstreamed responses, which are parsed once when they are complete.
 
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
@@ -15,8 +15,8 @@ use crate::searches;
 use crate::seen::Seen;
 use crate::wire::Wire;
 
-/// Notes what the whole answer `body` of the format `wire` says. What is no answer of that format still passes; one
-/// that is cut short is an error.
+/// Records the stats of a complete response in format `wire`. A body in an unexpected format is accepted, but a
+/// truncated one is an error.
 pub(crate) fn note(wire: Wire, body: &[u8], seen: &mut Seen) -> Result<(), Malformed> {
     searches::note(wire, body, seen);
     modalities::note(wire, body, seen);
@@ -32,12 +32,12 @@ pub(crate) fn note(wire: Wire, body: &[u8], seen: &mut Seen) -> Result<(), Malfo
         }
         Wire::Rerank => serde_json::from_slice::<reranked::Ranking>(body).map(|answer| answer.note(seen)),
         Wire::Transcriptions | Wire::Translations => media::note_transcript(body, seen),
-        // Sound is not kept, so there is nothing of it to be read.
+        // Audio is not buffered, so there is nothing to parse.
         Wire::Speech => Ok(()),
         Wire::ImageGenerations | Wire::ImageEdits | Wire::ImageVariations | Wire::SystemOne => {
             serde_json::from_slice::<Response<'_>>(body).map(|answer| answer.note(seen))
         }
-        // The last three are never passed on as they are: who translates them reads their figures.
+        // The last three formats are always translated, and the translation reads their usage.
         Wire::InputTokens
         | Wire::CountTokens
         | Wire::Tokenize
@@ -54,7 +54,7 @@ pub(crate) fn note(wire: Wire, body: &[u8], seen: &mut Seen) -> Result<(), Malfo
     };
     match read.map_err(|error| error.classify()) {
         Err(Category::Eof) => {
-            Err(Malformed::new(format!("the upstream's answer ends early, after {} bytes", body.len())))
+            Err(Malformed::new(format!("the upstream's response is truncated after {} bytes", body.len())))
         }
         Ok(()) | Err(Category::Data | Category::Syntax | Category::Io) => {
             seen.complete = true;
@@ -73,7 +73,7 @@ struct ResponseOutput {
     output: Vec<OutputItem>,
 }
 
-/// A message, reasoning or a call.
+/// A message, reasoning item or tool call.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct OutputItem {
@@ -90,7 +90,7 @@ pub(super) struct Part {
     text: TextBytes,
     refusal: TextBytes,
     thinking: TextBytes,
-    /// A tool's arguments; without their punctuation, since they are JSON here.
+    /// Tool arguments. They are a JSON object, so only their string values are counted.
     input: TextBytes,
 }
 

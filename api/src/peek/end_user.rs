@@ -1,5 +1,5 @@
-//! Whom the client serves, by the body's own word: OpenAI's dialects have `safety_identifier` and before it `user`, Anthropic's
-//! has `metadata.user_id`. Only its place is kept: whoever asks reads it, and most of the time nobody does.
+//! Finds the end-user ID in a request: `safety_identifier` or else `user` for OpenAI, `metadata.user_id` for Anthropic.
+//! Only its byte range is stored, because the value is rarely needed.
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -11,7 +11,7 @@ use super::{Fields, Peek};
 use crate::borrowed::Text;
 use crate::endpoint::Endpoint;
 
-/// Anthropic's, as far as it is read.
+/// The relevant part of Anthropic's `metadata`.
 #[derive(Deserialize)]
 struct Metadata<'a> {
     #[serde(borrow, default)]
@@ -19,7 +19,8 @@ struct Metadata<'a> {
 }
 
 impl Peek {
-    /// The name of the end user in `body`, which this was read from. None: it names none, or not as text.
+    /// Reads the end-user ID from `body`, which must be the peeked body. Returns `None` if it is missing, empty or not
+    /// a string.
     pub fn end_user<'b>(&self, body: &'b [u8]) -> Option<Cow<'b, str>> {
         let json = body.get(self.end_user.clone()?)?;
         let name = if json.first() == Some(&b'{') {
@@ -32,7 +33,7 @@ impl Peek {
 }
 
 impl Fields<'_> {
-    /// Where the value stands in `body`.
+    /// The byte range of the end-user field's value in `body`.
     pub(super) fn end_user(&self, endpoint: Endpoint, body: &str) -> Option<Range<usize>> {
         let fields: &[&str] =
             if endpoint == Endpoint::Messages { &["metadata"] } else { &["safety_identifier", "user"] };

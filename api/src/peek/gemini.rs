@@ -1,6 +1,6 @@
-//! What must be known of a Gemini client's body: its model and whether it streams stand in the path, its bound on output
-//! in `generationConfig`. Google's parser takes names in camel case and with underscores, so both are looked for, and
-//! where both are there, or one twice, the body is refused: two readers could read it differently.
+//! Peeks at a Gemini request. The model and stream flag are in the path, and the output cap is in `generationConfig`.
+//! Google accepts both camel case and snake case. A field that occurs twice, in either spelling, is refused as
+//! ambiguous.
 
 use serde::de::{Deserializer, IgnoredAny, MapAccess, Visitor};
 use serde_json::value::RawValue;
@@ -9,20 +9,20 @@ use super::{Named, Peek, excerpt};
 use crate::borrowed::Text;
 use crate::error::Malformed;
 
-/// The spellings of a member.
+/// The camel case and snake case names of a member.
 pub(crate) type Spellings = [&'static str; 2];
 
-/// Where generation is configured.
+/// The generation config.
 pub(crate) const CONFIG: Spellings = ["generationConfig", "generation_config"];
-/// The bound on output there.
+/// The output cap within the generation config.
 pub(crate) const BOUND: Spellings = ["maxOutputTokens", "max_output_tokens"];
 
-/// The spelling that is there, or the first.
+/// Returns the snake case name if it is present, otherwise the camel case name.
 pub(crate) fn spelled(spellings: Spellings, is_there: impl Fn(&str) -> bool) -> &'static str {
     if is_there(spellings[1]) { spellings[1] } else { spellings[0] }
 }
 
-/// See [`super::peek_named`].
+/// See `peek_gemini`.
 pub(super) fn peek(Named { model, stream }: &Named, text: &str) -> Result<Peek, Malformed> {
     if model.is_empty() {
         return Err(Malformed::at("model", "the path must name a model"));
@@ -36,7 +36,7 @@ pub(super) fn peek(Named { model, stream }: &Named, text: &str) -> Result<Peek, 
         Some(bound) => Some(serde_json::from_str(bound.get()).map_err(|_| {
             let path = format!("{}.{}", CONFIG[0], BOUND[0]);
             let came = excerpt(bound.get());
-            let message = format!("`{path}` must be a whole number that is not negative, not `{came}`");
+            let message = format!("`{path}` must be a non-negative integer, not `{came}`");
             Malformed::at(path, message)
         })?),
         None => None,
@@ -44,7 +44,8 @@ pub(super) fn peek(Named { model, stream }: &Named, text: &str) -> Result<Peek, 
     Ok(Peek { model: model.clone(), stream: *stream, output_cap, ..Peek::default() })
 }
 
-/// The one member of `object`, which stands at `path`, that is spelled in one of these ways.
+/// Finds the member of `object` with either spelling, and refuses duplicates. `path` locates `object` in error
+/// messages.
 fn member<'a>(object: &'a str, names: Spellings, path: &str) -> Result<Option<&'a RawValue>, Malformed> {
     let mut reader = serde_json::Deserializer::from_str(object);
     let read = reader.deserialize_map(Look(names)).and_then(|found| reader.end().map(|()| found));
@@ -65,7 +66,7 @@ fn member<'a>(object: &'a str, names: Spellings, path: &str) -> Result<Option<&'
     }
 }
 
-/// Finds what stands under any of the spellings.
+/// Collects the values of all members with either spelling.
 struct Look(Spellings);
 
 impl<'de> Visitor<'de> for Look {

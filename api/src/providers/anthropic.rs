@@ -12,7 +12,7 @@ use crate::wire::Wire;
 pub(super) const PROVIDER: Provider =
     Provider { name: "anthropic", wire, path: |address| Ok(address.below("/v1")), headers, body: |_, _| {} };
 
-/// Members of a body that are refused without the beta that brought them, by how its name begins.
+/// Beta name prefixes, each with the body field that is rejected without that beta.
 const OF_BETAS: [(&str, &str); 5] = [
     ("context-management-", "context_management"),
     ("mcp-client-", "mcp_servers"),
@@ -21,7 +21,7 @@ const OF_BETAS: [(&str, &str); 5] = [
     ("skills-", "container"),
 ];
 
-/// Takes out of a body what only this beta allows.
+/// Removes the body field that requires `beta`.
 pub(crate) fn leave_out(draft: &mut Draft, beta: &str) {
     let field = OF_BETAS.iter().find(|(name, _)| beta.starts_with(name)).map(|(_, field)| *field);
     if let Some(field) = field.filter(|field| draft.value(field).is_some()) {
@@ -31,7 +31,7 @@ pub(crate) fn leave_out(draft: &mut Draft, beta: &str) {
 
 const VERSION: HeaderName = HeaderName::from_static("anthropic-version");
 
-/// What requests that we write ourselves conform to. A client's own version passes as it is.
+/// The API version of translated requests, and the default if the client sends none.
 const OUR_VERSION: HeaderValue = HeaderValue::from_static("2023-06-01");
 
 fn wire(endpoint: Endpoint) -> Option<Wire> {

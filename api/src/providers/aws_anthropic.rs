@@ -1,5 +1,5 @@
-//! Anthropic's models at Amazon Bedrock (InvokeModel): Anthropic's own bodies, but the model and whether to stream stand
-//! in the path, the version and the betas in the body.
+//! Anthropic models on Amazon Bedrock (InvokeModel). Bodies are in Anthropic's format, but the model and stream flag
+//! move to the path, and the version and betas move to the body.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -28,11 +28,11 @@ pub(super) const PROVIDER: Provider = Provider {
     body,
 };
 
-/// What Bedrock calls the version where the backend's schema names none.
+/// The `anthropic_version` to use if the backend's schema sets none.
 const VERSION: &str = "bedrock-2023-05-31";
 
-/// The betas that Bedrock knows; it refuses a request that names another. The hints among Anthropic's others only allow
-/// what the request then asks for by a field of its own, which is refused by its name.
+/// The betas that Bedrock supports. It rejects requests with any other beta. Dropping the others is safe: they only
+/// enable request fields, and Bedrock rejects an unsupported field by name.
 const BETAS: [&str; 17] = [
     "computer-use-2024-10-22",
     "computer-use-2025-01-24",
@@ -53,7 +53,7 @@ const BETAS: [&str; 17] = [
     "web-search-2025-03-05",
 ];
 
-/// The same beta under Anthropic's name.
+/// Anthropic's name for Bedrock's `tool-search-tool` beta.
 const ADVANCED_TOOL_USE: &str = "advanced-tool-use-2025-11-20";
 
 fn body(draft: &mut Draft, address: &Address<'_>) {
@@ -74,9 +74,9 @@ fn body(draft: &mut Draft, address: &Address<'_>) {
     }
 }
 
-/// What is counted is a whole request, as bytes in base64.
+/// Wraps a token counting request. Bedrock expects a complete InvokeModel body in base64.
 fn seal(draft: &mut Draft) {
-    // Which must bound its answer, above what it may think.
+    // That body must have a `max_tokens` greater than its thinking budget.
     let thinking: serde_json::Value = draft
         .value("thinking")
         .and_then(|thinking| serde_json::from_slice(&thinking).ok())
@@ -104,5 +104,5 @@ fn known<'a>(given: &[&'a str]) -> Vec<&'a str> {
 }
 
 fn json(value: &impl serde::Serialize) -> Bytes {
-    Bytes::from(serde_json::to_vec(value).expect("texts and lists of texts serialise"))
+    Bytes::from(serde_json::to_vec(value).expect("strings, numbers and lists always serialise"))
 }

@@ -1,5 +1,5 @@
-//! Amazon Bedrock's Converse: one format for the models of all vendors there. The model stands in the path, and whether
-//! to stream, too. Embeddings are asked for as each vendor has them.
+//! Amazon Bedrock's Converse API, one format for the models of all vendors. The model and stream flag are in the path.
+//! Embeddings use each vendor's own format.
 
 use http::{HeaderMap, HeaderName, HeaderValue, header};
 
@@ -46,13 +46,13 @@ fn wire(endpoint: Endpoint) -> Option<Wire> {
     }
 }
 
-/// The path of one operation on the model: the whole answer's, or the stream's.
+/// The path of a model operation, given the names of its unstreamed and streamed variants.
 pub(super) fn model_path(address: &Address<'_>, [whole, stream]: [&str; 2]) -> String {
     let operation = if address.stream { stream } else { whole };
     format!("{}/model/{}/{operation}", address.root(""), encoded(address.model))
 }
 
-/// Tokens are counted by a model itself, not by a profile that leads to it in several regions.
+/// The token counting path. It requires a model ID, not a cross-region inference profile.
 pub(super) fn counting_path(address: &Address<'_>) -> String {
     let named =
         address.model.rsplit_once(":inference-profile/").map_or(address.model, |(_, profile)| profile);
@@ -63,10 +63,10 @@ pub(super) fn counting_path(address: &Address<'_>) -> String {
     model_path(&Address { model, ..*address }, ["count-tokens"; 2])
 }
 
-/// How the names of profiles begin that lead to several regions.
+/// The prefixes of cross-region inference profiles.
 const REGIONS: [&str; 9] = ["us", "us-gov", "eu", "apac", "jp", "au", "ca", "in", "global"];
 
-/// What a client accepts says nothing here: whether events come is the path's business.
+/// Overrides the client's `Accept` header, because the path determines whether Bedrock streams.
 pub(super) fn headers(_client: Option<&HeaderMap>) -> Vec<(HeaderName, HeaderValue)> {
     vec![JSON, (header::ACCEPT, HeaderValue::from_static("application/json"))]
 }

@@ -1,4 +1,5 @@
-//! Amazon Bedrock's own endpoints of OpenAI's API: chat and responses, below `/openai/v1`, signed as Bedrock wants it.
+//! Amazon Bedrock's OpenAI-compatible chat and Responses endpoints under `/openai/v1`. Requests are signed like other
+//! Bedrock requests.
 
 use super::{Provider, openai};
 use crate::wire::Wire;
@@ -6,8 +7,8 @@ use crate::wire::Wire;
 pub(super) const PROVIDER: Provider = Provider {
     name: "aws.openai",
     wire: |endpoint| {
-        let spoken = |wire: &Wire| matches!(wire, Wire::ChatCompletions | Wire::Responses);
-        (openai::PROVIDER.wire)(endpoint).filter(spoken)
+        let is_supported = |wire: &Wire| matches!(wire, Wire::ChatCompletions | Wire::Responses);
+        (openai::PROVIDER.wire)(endpoint).filter(is_supported)
     },
     path: |address| Ok(address.below("/openai/v1")),
     ..openai::PROVIDER

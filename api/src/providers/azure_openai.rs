@@ -1,5 +1,4 @@
-//! Azure's OpenAI service: speaks as OpenAI does, but has the model (its deployment) in the path and asks for a version
-//! in the query.
+//! Azure OpenAI. Uses OpenAI's format, with the model (deployment) in the path and `api-version` in the query.
 
 use super::{Address, Provider, encoded, openai};
 use crate::error::Untranslatable;
@@ -7,10 +6,10 @@ use crate::wire::Wire;
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "azure.openai",
-    // Tokens are not shown there, and images are not varied.
+    // Azure has no tokenize or image variations endpoint.
     wire: |endpoint| {
-        let has = |wire: &Wire| !matches!(wire, Wire::Tokenize | Wire::ImageVariations);
-        (openai::PROVIDER.wire)(endpoint).filter(has)
+        let is_supported = |wire: &Wire| !matches!(wire, Wire::Tokenize | Wire::ImageVariations);
+        (openai::PROVIDER.wire)(endpoint).filter(is_supported)
     },
     path,
     ..openai::PROVIDER
@@ -20,11 +19,11 @@ pub(super) const PROVIDER: Provider = Provider {
 fn path(address: &Address<'_>) -> Result<String, Untranslatable> {
     let version = address.version.filter(|version| !version.is_empty()).ok_or_else(|| {
         Untranslatable::new(
-            "the backend's schema AzureOpenAI has no `version`, which its api-version is taken from",
+            "a backend with schema AzureOpenAI must set `version`, which is sent as api-version",
         )
     })?;
     let (endpoint, version) = (address.wire.path(), encoded(version));
-    // Where a model is asked by its name, the path has none.
+    // These endpoints take the model from the body instead of the path.
     let of_model = if matches!(address.wire, Wire::Responses | Wire::InputTokens) {
         String::new()
     } else {

@@ -1,5 +1,5 @@
-//! Cohere's own API: chat, reranking and embeddings. What it has of OpenAI's API is a backend of the schema OpenAI with the prefix
-//! `compatibility/v1`.
+//! Cohere's native API: chat, reranking and embeddings. For its OpenAI-compatible API, use a backend with schema OpenAI
+//! and prefix `compatibility/v1`.
 
 use super::{JSON, Provider};
 use crate::endpoint::Endpoint;

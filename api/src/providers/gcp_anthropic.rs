@@ -1,5 +1,5 @@
-//! Anthropic's models at Google's Vertex AI: messages, but for the model, which the path names, and the API's version,
-//! which the body does.
+//! Anthropic models on Google Vertex AI. Bodies are in the Messages format, but the model moves to the path and the API
+//! version moves to the body.
 
 use bytes::Bytes;
 
@@ -10,7 +10,7 @@ pub(super) const PROVIDER: Provider = Provider {
     name: "gcp.anthropic",
     path: |address| {
         if address.wire == Wire::CountTokens {
-            // One for all models: the body names it.
+            // All models share one counting path, and the body names the model.
             return gcp_vertex_ai::model_path(
                 &Address { model: "count-tokens", ..*address },
                 "anthropic",
@@ -23,7 +23,7 @@ pub(super) const PROVIDER: Provider = Provider {
     headers: |_| vec![JSON],
     body: |draft, address| {
         if address.wire == Wire::CountTokens {
-            // Without what stands for some version of it.
+            // Strip the version aliases `@default` and `@latest`.
             if let Some((model, "default" | "latest")) = address.model.split_once('@') {
                 draft.set("model", Bytes::from(serde_json::Value::from(model).to_string()));
             }
@@ -37,5 +37,5 @@ pub(super) const PROVIDER: Provider = Provider {
     ..anthropic::PROVIDER
 };
 
-/// The only one that Google documents.
+/// The only `anthropic_version` that Google documents.
 const VERSION: &str = "vertex-2023-10-16";

@@ -1,5 +1,5 @@
-//! Gemini at Google's Vertex AI, called in a project; without one, by a key: Google's Gemini API, where the prefix says
-//! which version of it (`v1beta`), or Vertex AI's express mode (`v1/publishers/google`).
+//! Gemini on Google Vertex AI. A backend without a project uses an API key, and its prefix selects the Gemini API
+//! (`v1beta`) or Vertex AI express mode (`v1/publishers/google`).
 
 use super::{Address, JSON, Project, Provider, encoded};
 use crate::dialects::embeddings::google::{Api, Call};
@@ -40,7 +40,7 @@ fn wire(endpoint: Endpoint) -> Option<Wire> {
 }
 
 fn path(address: &Address<'_>) -> Result<String, Untranslatable> {
-    // Without `alt=sse` a stream is one long list.
+    // Without `alt=sse`, Google streams one JSON array.
     let verb = if address.wire == Wire::GoogleEmbeddings {
         Call::of(api(address.project, address.prefix), address.model).verb()
     } else if address.wire == Wire::CountContents {
@@ -59,13 +59,13 @@ fn path(address: &Address<'_>) -> Result<String, Untranslatable> {
     }
 }
 
-/// Which of Google's APIs it is. Its express mode is Vertex AI without a project.
+/// Determines which Google API a backend uses. Express mode is Vertex AI without a project.
 pub(crate) fn api(project: Option<Project<'_>>, prefix: Option<&str>) -> Api {
     let is_express = prefix.is_some_and(|prefix| prefix.contains("publishers/"));
     if project.is_some() || is_express { Api::Vertex } else { Api::Gemini }
 }
 
-/// A publisher's model in the project.
+/// The path of a publisher's model in the project.
 pub(super) fn model_path(
     address: &Address<'_>,
     publisher: &str,
@@ -83,8 +83,8 @@ pub(super) fn model_path(
 
 fn no_project(address: &Address<'_>) -> Untranslatable {
     Untranslatable::new(format!(
-        "the backend of model {} has no BackendSecurityPolicy of type GCPCredentials, which names the project and \
-         region to call it in",
+        "the backend of model {} has no BackendSecurityPolicy of type GCPCredentials, which sets the project and \
+         region",
         address.model
     ))
 }

@@ -1,7 +1,7 @@
-//! Who serves models: where each provider's endpoints are, what they speak, and which headers they want.
+//! Describes each provider: its paths, wire formats and required headers.
 //!
-//! A provider is a value. A new one is one file that is written as a difference from another, a variant of `Schema`,
-//! and an arm of `provider`; the tests run over all of them.
+//! A provider is a struct value. To add one, write a file that overrides fields of an existing provider, then add a
+//! `Schema` variant and an arm in `provider`. The tests run over all providers.
 
 use http::{HeaderMap, HeaderName, HeaderValue, header};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
@@ -26,17 +26,17 @@ mod typesafe;
 pub struct Provider {
     /// OpenTelemetry's `gen_ai.provider.name`.
     pub name: &'static str,
-    /// What carries the requests of a client's endpoint; None: nothing can.
+    /// The wire format for requests to a client endpoint, or `None` if the endpoint is not supported.
     pub(crate) wire: fn(Endpoint) -> Option<Wire>,
     /// Path and query.
     pub(crate) path: fn(&Address<'_>) -> Result<String, Untranslatable>,
-    /// Headers to set on top of what the client's headers, which are given if they pass, leave.
+    /// Additional headers to set. The argument is the client's headers, if they are forwarded.
     pub(crate) headers: fn(Option<&HeaderMap>) -> Vec<(HeaderName, HeaderValue)>,
-    /// What its bodies have, or lack, that other bodies of their wire format do not.
+    /// Applies the provider's deviations from the wire format to the body.
     pub(crate) body: fn(&mut Draft, &Address<'_>),
 }
 
-/// The provider that stands behind `schema`.
+/// The provider for `schema`.
 pub fn provider(schema: Schema) -> &'static Provider {
     match schema {
         Schema::OpenAi => &openai::PROVIDER,
@@ -52,7 +52,7 @@ pub fn provider(schema: Schema) -> &'static Provider {
     }
 }
 
-/// What a path is made of.
+/// The inputs from which a provider builds the path and edits the body.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Address<'a> {
     pub(crate) wire: Wire,
@@ -61,30 +61,30 @@ pub(crate) struct Address<'a> {
     pub(crate) version: Option<&'a str>,
     /// `schema.prefix`
     pub(crate) prefix: Option<&'a str>,
-    /// The project at Google, for providers that are reached through one.
+    /// The Google Cloud project, for providers that need one.
     pub(crate) project: Option<Project<'a>>,
-    /// The client wants events.
+    /// Whether a streamed response is requested.
     pub(crate) stream: bool,
-    /// The client's headers, if they pass.
+    /// The client's headers, if they are forwarded.
     pub(crate) client: Option<&'a HeaderMap>,
 }
 
-/// Where at Google Cloud models are called.
+/// The Google Cloud project and region in which models are called.
 #[derive(Clone, Copy, Debug)]
 pub struct Project<'a> {
     /// The project's id.
     pub name: &'a str,
-    /// `us-central1` and its like, or `global`.
+    /// A region such as `us-central1`, or `global`.
     pub region: &'a str,
 }
 
 impl Address<'_> {
-    /// The endpoint's path below the configured prefix, written with or without its slashes.
+    /// The endpoint's path under the configured prefix, or under `default_prefix`.
     fn below(&self, default_prefix: &str) -> String {
         format!("{}{}", self.root(default_prefix), self.wire.path())
     }
 
-    /// The configured prefix, with its first slash only.
+    /// The prefix with a leading slash and no trailing slash, or an empty string.
     fn root(&self, default_prefix: &str) -> String {
         let prefix = self.prefix.unwrap_or(default_prefix).trim_matches('/');
         let slash = if prefix.is_empty() { "" } else { "/" };
@@ -94,16 +94,16 @@ impl Address<'_> {
 
 const JSON: (HeaderName, HeaderValue) = (header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
 
-/// All that is not plainly part of a name, so that a name stays one segment or one value.
+/// The characters to percent-encode so that a name remains one path segment or query value.
 #[rustfmt::skip]
 const OUTSIDE_NAMES: &AsciiSet = &CONTROLS
     .add(b' ').add(b'"').add(b'#').add(b'%').add(b'&').add(b'+').add(b'/').add(b';').add(b'<').add(b'=')
     .add(b'>').add(b'?').add(b'[').add(b'\\').add(b']').add(b'^').add(b'`').add(b'{').add(b'|').add(b'}');
 
-/// `text` as one segment of a path or one value of a query.
+/// Percent-encodes `text` as one path segment or query value.
 fn encoded(text: &str) -> String {
     match text {
-        // Dots alone would be taken for steps in the path.
+        // Unencoded, these would be relative path segments.
         "." => "%2E".to_owned(),
         ".." => "%2E%2E".to_owned(),
         _ => utf8_percent_encode(text, OUTSIDE_NAMES).to_string(),

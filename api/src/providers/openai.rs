@@ -1,4 +1,4 @@
-//! OpenAI, and everything that imitates it.
+//! OpenAI and OpenAI-compatible servers.
 
 use super::{JSON, Provider};
 use crate::endpoint::Endpoint;
@@ -11,7 +11,7 @@ pub(super) const PROVIDER: Provider = Provider {
         if address.wire != Wire::Tokenize {
             return Ok(address.below("/v1"));
         }
-        // vLLM has it beside the versions of the API.
+        // vLLM serves `/tokenize` outside the version prefix.
         let root = address.root("/v1");
         Ok(format!("{}{}", root.strip_suffix("/v1").unwrap_or(&root), address.wire.path()))
     },
@@ -34,9 +34,9 @@ fn wire(endpoint: Endpoint) -> Option<Wire> {
         | Endpoint::ImageEdits
         | Endpoint::ImageVariations => Some(Wire::of(endpoint)),
         Endpoint::Rerank | Endpoint::SystemOne => None,
-        // What vLLM has, and those who imitate it.
+        // The counting API of vLLM and compatible servers.
         Endpoint::CountTokens | Endpoint::CountContents => Some(Wire::Tokenize),
-        // Chat is what every imitator has.
+        // Every OpenAI-compatible server supports chat completions.
         Endpoint::Messages | Endpoint::GenerateContent | Endpoint::CohereChat => Some(Wire::ChatCompletions),
     }
 }

@@ -1,4 +1,4 @@
-//! TypeSafe's own API: typed questions about a state, and answers with their probabilities.
+//! TypeSafe's API, which answers typed questions about a state and reports probabilities.
 
 use super::{JSON, Provider};
 use crate::endpoint::Endpoint;

@@ -11,19 +11,19 @@ use crate::passthrough::whole;
 use crate::seen::Seen;
 
 impl Replies {
-    /// The whole answer `body` in the client's format.
+    /// Translates a complete response body to the client's format.
     pub(super) fn translate(&self, body: &[u8], seen: &mut Seen) -> Result<Bytes, Malformed> {
         if let Some(codec) = self.upstream.embeddings() {
             return self.vectors(codec, body, seen);
         }
         if let (Some(from), Some(to)) = (envelope(self.upstream), envelope(self.client)) {
-            let expected = "the upstream's answer to a request that counts tokens holds no number";
+            let expected = "the upstream's token counting response contains no token count";
             let tokens = from.read(body).ok_or_else(|| Malformed::new(expected))?;
             seen.complete = true;
             return Ok(Bytes::from((to.write)(tokens).to_string()));
         }
         let (Some(from), Some(to)) = (self.upstream.codec(), self.client.codec()) else {
-            return Err(Malformed::new("the upstream answered in a format that can't be translated"));
+            return Err(Malformed::new("the upstream's response format cannot be translated"));
         };
         let mut reply = (from.decode_reply)(body)?;
         if reply.created_s == 0 {
@@ -44,13 +44,13 @@ impl Replies {
         Ok(Bytes::from((to.encode_reply)(&reply, &self.echo)))
     }
 
-    /// An answer that was put together, in the client's format.
+    /// Converts an aggregated response to the client's format.
     pub(super) fn gathered(&self, body: Bytes) -> Result<Bytes, Malformed> {
-        // It was counted while it came.
+        // The stream has already been metered, so these stats are discarded.
         if self.client == self.upstream { Ok(body) } else { self.translate(&body, &mut Seen::default()) }
     }
 
-    /// The same for embeddings.
+    /// Translates an embeddings response.
     fn vectors(&self, codec: &embeddings::Codec, body: &[u8], seen: &mut Seen) -> Result<Bytes, Malformed> {
         let mut reply = (codec.decode_reply)(body)?;
         reply.input_tokens = reply.input_tokens.or(self.input_tokens);
