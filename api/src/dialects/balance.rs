@@ -1,6 +1,6 @@
-//! Tells when fragments of JSON text have become one whole object, without building it.
+//! Detects when streamed JSON fragments form a complete object, without parsing them.
 
-/// Fed fragment by fragment.
+/// Tracks the nesting depth across fragments.
 #[derive(Debug, Default)]
 pub(super) struct Balance {
     depth: u64,
@@ -26,7 +26,7 @@ impl Balance {
         }
     }
 
-    /// An object or list was opened and is closed again.
+    /// Whether an object or array was opened and then closed.
     pub(super) const fn is_whole(&self) -> bool {
         self.opened && self.depth == 0
     }

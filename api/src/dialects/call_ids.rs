@@ -1,10 +1,10 @@
-//! Ids for the calls of an answer whose upstream gives none, or one for several: a client answers each by its id, and
-//! Anthropic's API wants them to differ in the whole conversation.
+//! Generates tool call IDs when the upstream omits or repeats them. Clients match results to calls by ID, and Anthropic
+//! requires IDs to be unique within a conversation.
 
-/// Of an answer's id. OpenAI takes calls' ids of up to 40 characters.
+/// How much of the response ID a call ID includes. OpenAI limits call IDs to 40 characters.
 const MOST_OF_ANSWER: usize = 20;
 
-/// Gives out ids, each once.
+/// Issues unique call IDs for one response.
 #[derive(Default)]
 pub(super) struct CallIds {
     answer: String,
@@ -12,17 +12,17 @@ pub(super) struct CallIds {
 }
 
 impl CallIds {
-    /// For an answer, which its own id or time tells from the others of a conversation.
+    /// The response's ID, or else its timestamp, keeps these IDs distinct from those of other responses.
     pub(super) fn of(answer_id: &str, created_s: u64) -> Self {
         let mut answer: String = answer_id.chars().filter(char::is_ascii_alphanumeric).collect();
         if answer.is_empty() {
             answer = created_s.to_string();
         }
-        let begin = answer.len().saturating_sub(MOST_OF_ANSWER); // Ids begin alike.
+        let begin = answer.len().saturating_sub(MOST_OF_ANSWER); // IDs share a prefix, so keep the end.
         Self { answer: answer.split_off(begin), given: Vec::new() }
     }
 
-    /// The next call's id: the upstream's own if no other call has it.
+    /// Returns the upstream's ID if it is present and unused, or else a generated ID.
     pub(super) fn next(&mut self, own: Option<String>) -> String {
         let own = own.filter(|own| !self.given.contains(own));
         let id = own.unwrap_or_else(|| format!("call_{}_{}", self.answer, self.given.len()));

@@ -1,4 +1,4 @@
-//! Seeded requests and replies for the round-trip tests: whatever a format can carry, in every mixture.
+//! Generates seeded random requests and responses for the round-trip tests, mixing everything that a format supports.
 
 use serde_json::value::RawValue;
 
@@ -8,7 +8,7 @@ use crate::canonical::{
     ToolChoice, Turn, Usage,
 };
 
-/// Which format must be able to carry what is made.
+/// The format that must be able to represent the generated value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Carrier {
     Chat,
@@ -19,7 +19,7 @@ pub(super) enum Carrier {
     Cohere,
 }
 
-/// A small linear congruential generator: the same seed, the same request, on every machine.
+/// A small linear congruential generator. A seed produces the same values on every machine.
 pub(crate) struct Dice(u64);
 
 impl Dice {
@@ -77,7 +77,7 @@ impl Dice {
     }
 }
 
-/// What both formats say in the same order: thinking, text, calls.
+/// A response with blocks in the order that all formats preserve: thinking, text, tool calls.
 pub(super) fn reply(dice: &mut Dice) -> Reply {
     let mut blocks = dice.some(2, |dice| match dice.below(2) {
         0 => Block::RedactedThinking { data: dice.word("data") },
@@ -109,7 +109,7 @@ pub(super) fn reply(dice: &mut Dice) -> Reply {
 pub(super) fn request(dice: &mut Dice, carrier: Carrier) -> Request {
     let mut tools = dice.some(2, |dice| tool(dice, carrier));
     if carrier == Carrier::Cohere && dice.coin() {
-        // All of them are, or none.
+        // Cohere's `strict_tools` applies to all tools.
         for tool in &mut tools {
             tool.strict = Some(true);
         }
@@ -169,7 +169,7 @@ fn tool(dice: &mut Dice, carrier: Carrier) -> Tool {
     }
 }
 
-/// Most have no cache marks of their own, and Converse's say one thing only: how long.
+/// Most formats have no cache markers, and Converse's markers have only a TTL.
 fn cache(dice: &mut Dice, carrier: Carrier) -> Option<Json> {
     let marks = [r#"{"type":"ephemeral"}"#, r#"{"type":"ephemeral","ttl":"1h"}"#];
     match carrier {
@@ -202,7 +202,7 @@ fn reasoning(dice: &mut Dice, carrier: Carrier) -> Reasoning {
         Carrier::Chat | Carrier::Responses | Carrier::Cohere if mode == Some(ReasoningMode::Off) => {
             Reasoning { mode, ..Reasoning::default() }
         }
-        // An effort below is a budget there.
+        // Cohere encodes a lower effort as a budget.
         Carrier::Cohere => Reasoning { effort: effort.map(|_| Effort::High), ..Reasoning::default() },
         Carrier::Chat => Reasoning { effort, ..Reasoning::default() },
         Carrier::Responses => {
@@ -221,7 +221,7 @@ fn reasoning(dice: &mut Dice, carrier: Carrier) -> Reasoning {
             let display = dice.maybe(|_| "omitted".to_owned()).filter(|_| thinks);
             Reasoning { mode, effort: effort.filter(|_| mode.is_some()), display }
         }
-        // It has a word for one of both, and none above high.
+        // Gemini accepts a budget or a level but not both, and has no level above `high`.
         Carrier::Gemini => {
             let effort = effort.filter(|effort| mode.is_none() && !effort.is_above_high());
             Reasoning { mode, effort, display: None }
@@ -276,7 +276,7 @@ fn format(dice: &mut Dice, carrier: Carrier) -> OutputFormat {
             strict: Some(false),
         }),
         Carrier::Anthropic | Carrier::Gemini | Carrier::Cohere => {
-            // Neither of the schemas is closed.
+            // Neither generated schema is closed.
             OutputFormat::JsonSchema(JsonSchema {
                 name: None,
                 description: None,
@@ -302,7 +302,7 @@ fn turns(dice: &mut Dice, carrier: Carrier) -> Vec<Turn> {
     turns
 }
 
-/// An answer to each call of `turn`: a Gemini client must give as many.
+/// A result for each tool call in `turn`. Gemini requires exactly one per call.
 fn results(dice: &mut Dice, turn: &Turn) -> Vec<Part> {
     let mut results = Vec::new();
     for call in &turn.parts {
@@ -324,12 +324,12 @@ fn text(dice: &mut Dice, carrier: Carrier) -> Part {
     part(text, cache(dice, carrier))
 }
 
-/// A user's turn: one for all results in one format, one for each in the other.
+/// User input with tool results. Depending on the format, the results share one turn or get one turn each.
 fn user(dice: &mut Dice, carrier: Carrier) -> Vec<Turn> {
     let results = dice.some(2, |dice| {
         let mut parts = dice.some(2, |dice| text(dice, carrier));
         if matches!(carrier, Carrier::Converse | Carrier::Anthropic) {
-            // A mark inside a result would move to its end.
+            // A cache marker inside a result would move to the end of the result.
             for part in &mut parts {
                 part.cache = None;
             }
@@ -364,7 +364,7 @@ fn file(dice: &mut Dice, carrier: Carrier) -> Part {
         3 => Content::Sound(Sound { media_type: "audio/wav".to_owned(), data: "AAECAw==".to_owned() }),
         1 if carrier == Carrier::Converse => Content::Image(data("image/jpeg")),
         1 => Content::Image(Source::Url("https://example.com/a.png?b=c,d".to_owned())),
-        // Converse takes each name once, and not every letter.
+        // Converse requires unique names from a restricted character set.
         _ if carrier == Carrier::Converse => {
             let title = Some(format!("file-{}", dice.below(u64::MAX)));
             let source = if dice.coin() { data("application/pdf") } else { Source::Text(dice.text()) };
@@ -404,7 +404,7 @@ fn assistant(dice: &mut Dice, carrier: Carrier) -> Turn {
         let content = Content::ToolCall { id, name, arguments: dice.arguments() };
         part(content, cache(dice, carrier))
     }));
-    // What led to calls comes back with them.
+    // Cohere preserves thinking only before tool calls.
     if carrier == Carrier::Cohere && parts.len() > 1 {
         let plan = Content::Thinking { text: dice.text(), signature: None };
         parts.insert(0, part(plan, None));

@@ -1,4 +1,4 @@
-//! What the table of features is made of: one request and one answer for each thing that a dialect can say.
+//! The test cases behind the feature table: a sample request or response for each feature.
 
 use super::{
     Codec, anthropic_messages, bedrock_converse, cohere_chat, gemini, openai_chat, openai_responses,
@@ -8,55 +8,56 @@ use crate::canonical::{
     StopReason, ToolChoice, Usage,
 };
 
-/// Who asks.
+/// A client dialect.
 pub(super) struct Client {
     pub(super) name: &'static str,
     pub(super) codec: &'static Codec,
-    /// Which of a probe's texts is its own.
+    /// The index of this dialect in `Probe::samples`.
     pub(super) at: usize,
-    /// What a request says that a probe says nothing in.
+    /// A minimal conversation, for samples that have none.
     pub(super) hello: &'static str,
-    /// The field of the conversation.
+    /// The JSON key of the conversation.
     pub(super) conversation: &'static str,
 }
 
-/// Who answers.
+/// An upstream dialect and model.
 pub(super) struct Upstream {
     pub(super) name: &'static str,
     pub(super) codec: &'static Codec,
     pub(super) model: &'static str,
 }
 
-/// One thing that a request may ask for: the members that say it in each dialect, none where it has no words for it.
+/// One request feature, with the JSON members that use it in each dialect. A sample is empty if the dialect lacks the
+/// feature.
 pub(super) struct Probe {
     pub(super) what: &'static str,
-    /// For chat, responses, messages, Gemini's and Cohere's clients.
+    /// For chat, Responses, Messages, Gemini and Cohere clients, in this order.
     pub(super) says: [&'static str; 5],
     pub(super) is_there: fn(&Request) -> bool,
 }
 
 #[rustfmt::skip]
 pub(super) static CLIENTS: [Client; 5] = [
-    Client { name: "A chat client (`/v1/chat/completions`)", codec: &openai_chat::CODEC, at: 0,
+    Client { name: "Chat Completions client (`/v1/chat/completions`)", codec: &openai_chat::CODEC, at: 0,
         hello: r#""messages":[{"role":"user","content":"hi"}]"#, conversation: r#""messages":"# },
-    Client { name: "A responses client (`/v1/responses`)", codec: &openai_responses::CODEC, at: 1,
+    Client { name: "Responses client (`/v1/responses`)", codec: &openai_responses::CODEC, at: 1,
         hello: r#""input":"hi""#, conversation: r#""input":"# },
-    Client { name: "A messages client (`/v1/messages`)", codec: &anthropic_messages::CODEC, at: 2,
+    Client { name: "Anthropic Messages client (`/v1/messages`)", codec: &anthropic_messages::CODEC, at: 2,
         hello: r#""messages":[{"role":"user","content":"hi"}]"#, conversation: r#""messages":"# },
-    Client { name: "A Gemini client (`:generateContent`)", codec: &gemini::CODEC, at: 3,
+    Client { name: "Gemini client (`:generateContent`)", codec: &gemini::CODEC, at: 3,
         hello: r#""contents":[{"role":"user","parts":[{"text":"hi"}]}]"#, conversation: r#""contents":"# },
-    Client { name: "A Cohere client (`/cohere/v2/chat`)", codec: &cohere_chat::CODEC, at: 4,
+    Client { name: "Cohere client (`/cohere/v2/chat`)", codec: &cohere_chat::CODEC, at: 4,
         hello: r#""messages":[{"role":"user","content":"hi"}]"#, conversation: r#""messages":"# },
 ];
 
 #[rustfmt::skip]
 pub(super) static UPSTREAMS: [Upstream; 6] = [
-    Upstream { name: "chat completions",      codec: &openai_chat::CODEC,        model: "gpt-5.1" },
-    Upstream { name: "OpenAI's responses",    codec: &openai_responses::CODEC,   model: "gpt-5.6" },
-    Upstream { name: "Anthropic's messages",  codec: &anthropic_messages::CODEC, model: "claude-sonnet-4-5" },
+    Upstream { name: "Chat Completions",      codec: &openai_chat::CODEC,        model: "gpt-5.1" },
+    Upstream { name: "OpenAI Responses",      codec: &openai_responses::CODEC,   model: "gpt-5.6" },
+    Upstream { name: "Anthropic Messages",    codec: &anthropic_messages::CODEC, model: "claude-sonnet-4-5" },
     Upstream { name: "Gemini",                codec: &gemini::CODEC,             model: "gemini-2.5-flash" },
-    Upstream { name: "Bedrock's Converse",    codec: &bedrock_converse::CODEC,   model: "anthropic.claude-sonnet-4-5-v1:0" },
-    Upstream { name: "Cohere's chat",         codec: &cohere_chat::CODEC,        model: "command-a-plus-05-2026" },
+    Upstream { name: "Bedrock Converse",      codec: &bedrock_converse::CODEC,   model: "anthropic.claude-sonnet-4-5-v1:0" },
+    Upstream { name: "Cohere chat",           codec: &cohere_chat::CODEC,        model: "command-a-plus-05-2026" },
 ];
 
 fn image() -> Image {
@@ -71,7 +72,7 @@ fn has(request: &Request, is_it: fn(&Content) -> bool) -> bool {
     parts(request).any(|part| is_it(&part.content))
 }
 
-/// Text that was said, or given with a result.
+/// Whether a text part or a tool result contains `needle`.
 fn says(request: &Request, words: &str) -> bool {
     let is_said = |part: &Part| matches!(&part.content, Content::Text(text) if text.contains(words));
     parts(request).any(|part| {
@@ -86,175 +87,175 @@ const fn probe(what: &'static str, says: [&'static str; 5], is_there: fn(&Reques
 
 #[rustfmt::skip]
 pub(super) static REQUESTS: [Probe; 34] = [
-    probe("system text", [
+    probe("system prompt", [
         r#""messages":[{"role":"system","content":"PROBE"},{"role":"user","content":"hi"}]"#,
         r#""instructions":"PROBE""#,
         r#""system":"PROBE""#,
         r#""systemInstruction":{"parts":[{"text":"PROBE"}]}"#,
         r#""messages":[{"role":"system","content":"PROBE"},{"role":"user","content":"hi"}]"#,
     ], |r| r.turns.iter().any(|turn| turn.role == Role::System) && says(r, "PROBE")),
-    probe("an image's data", [
+    probe("inline image", [
         r#""messages":[{"role":"user","content":[{"type":"image_url","image_url":{"url":"data:image/png;base64,AAECAw=="}}]}]"#,
         r#""input":[{"role":"user","content":[{"type":"input_image","detail":"auto","image_url":"data:image/png;base64,AAECAw=="}]}]"#,
         r#""messages":[{"role":"user","content":[{"type":"image","source":{"type":"base64","media_type":"image/png","data":"AAECAw=="}}]}]"#,
         r#""contents":[{"role":"user","parts":[{"inlineData":{"mimeType":"image/png","data":"AAECAw=="}}]}]"#,
         r#""messages":[{"role":"user","content":[{"type":"image_url","image_url":{"url":"data:image/png;base64,AAECAw=="}}]}]"#,
     ], |r| has(r, |content| matches!(content, Content::Image(_)))),
-    probe("an image's URL", [
+    probe("image URL", [
         r#""messages":[{"role":"user","content":[{"type":"image_url","image_url":{"url":"https://x/a.png"}}]}]"#,
         r#""input":[{"role":"user","content":[{"type":"input_image","detail":"auto","image_url":"https://x/a.png"}]}]"#,
         r#""messages":[{"role":"user","content":[{"type":"image","source":{"type":"url","url":"https://x/a.png"}}]}]"#,
         r#""contents":[{"role":"user","parts":[{"fileData":{"mimeType":"image/png","fileUri":"https://x/a.png"}}]}]"#,
         r#""messages":[{"role":"user","content":[{"type":"image_url","image_url":{"url":"https://x/a.png"}}]}]"#,
     ], |r| has(r, |content| matches!(content, Content::Image(_)))),
-    probe("a PDF's data", [
+    probe("inline PDF", [
         r#""messages":[{"role":"user","content":[{"type":"file","file":{"filename":"a.pdf","file_data":"data:application/pdf;base64,AAECAw=="}}]}]"#,
         r#""input":[{"role":"user","content":[{"type":"input_file","filename":"a.pdf","file_data":"data:application/pdf;base64,AAECAw=="}]}]"#,
         r#""messages":[{"role":"user","content":[{"type":"document","source":{"type":"base64","media_type":"application/pdf","data":"AAECAw=="}}]}]"#,
         r#""contents":[{"role":"user","parts":[{"inlineData":{"mimeType":"application/pdf","data":"AAECAw=="}}]}]"#,
         "",
     ], |r| has(r, |content| matches!(content, Content::Document(_)))),
-    probe("a PDF's URL", [
+    probe("PDF URL", [
         "",
         r#""input":[{"role":"user","content":[{"type":"input_file","file_url":"https://x/a.pdf"}]}]"#,
         r#""messages":[{"role":"user","content":[{"type":"document","source":{"type":"url","url":"https://x/a.pdf"}}]}]"#,
         r#""contents":[{"role":"user","parts":[{"fileData":{"mimeType":"application/pdf","fileUri":"https://x/a.pdf"}}]}]"#,
         "",
     ], |r| has(r, |content| matches!(content, Content::Document(_)))),
-    probe("texts to answer by", [
+    probe("text documents", [
         "",
         "",
         r#""messages":[{"role":"user","content":[{"type":"document","title":"t","source":{"type":"text","media_type":"text/plain","data":"PROBE"}}]}]"#,
         r#""contents":[{"role":"user","parts":[{"inlineData":{"mimeType":"text/plain","data":"UFJPQkU="}}]}]"#,
         r#""documents":["PROBE"]"#,
     ], |r| says(r, "PROBE") || has(r, |content| matches!(content, Content::Document(Document { source: Source::Text(_), .. })))),
-    probe("that they are cited", [
+    probe("document citations", [
         "",
         "",
         r#""messages":[{"role":"user","content":[{"type":"document","citations":{"enabled":true},"source":{"type":"text","media_type":"text/plain","data":"x"}}]}]"#,
         "",
         r#""documents":["x"],"citation_options":{"mode":"ACCURATE"}"#,
     ], |_| true),
-    probe("sound", [
+    probe("audio input", [
         r#""messages":[{"role":"user","content":[{"type":"input_audio","input_audio":{"data":"AAECAw==","format":"wav"}}]}]"#,
         r#""input":[{"role":"user","content":[{"type":"input_audio","input_audio":{"data":"AAECAw==","format":"wav"}}]}]"#,
         "",
         r#""contents":[{"role":"user","parts":[{"inlineData":{"mimeType":"audio/wav","data":"AAECAw=="}}]}]"#,
         "",
     ], |r| has(r, |content| matches!(content, Content::Sound(_)))),
-    probe("functions", [
+    probe("function tools", [
         r#""tools":[{"type":"function","function":{"name":"f","parameters":{"type":"object","properties":{}}}}]"#,
         r#""tools":[{"type":"function","name":"f","parameters":{"type":"object","properties":{}}}]"#,
         r#""tools":[{"name":"f","input_schema":{"type":"object","properties":{}}}]"#,
         r#""tools":[{"functionDeclarations":[{"name":"f"}]}]"#,
         r#""tools":[{"type":"function","function":{"name":"f","parameters":{"type":"object","properties":{}}}}]"#,
     ], |r| r.tools.len() == 1),
-    probe("functions with strict arguments", [
+    probe("strict function tools", [
         r#""tools":[{"type":"function","function":{"name":"f","parameters":{"type":"object","properties":{}},"strict":true}}]"#,
         r#""tools":[{"type":"function","name":"f","parameters":{"type":"object","properties":{}},"strict":true}]"#,
         r#""tools":[{"name":"f","input_schema":{"type":"object","properties":{}},"strict":true}]"#,
         "",
         r#""strict_tools":true,"tools":[{"type":"function","function":{"name":"f","parameters":{"type":"object","properties":{},"required":[],"additionalProperties":false}}}]"#,
     ], |r| r.tools[0].strict == Some(true)),
-    probe("a function by name", [
+    probe("tool choice: named function", [
         r#""tools":[{"type":"function","function":{"name":"f","parameters":{"type":"object","properties":{}}}}],"tool_choice":{"type":"function","function":{"name":"f"}}"#,
         r#""tools":[{"type":"function","name":"f","parameters":{"type":"object","properties":{}}}],"tool_choice":{"type":"function","name":"f"}"#,
         r#""tools":[{"name":"f","input_schema":{"type":"object","properties":{}}}],"tool_choice":{"type":"tool","name":"f"}"#,
         r#""tools":[{"functionDeclarations":[{"name":"f"}]}],"toolConfig":{"functionCallingConfig":{"mode":"ANY","allowedFunctionNames":["f"]}}"#,
         "",
     ], |r| r.tool_choice == Some(ToolChoice::Named("f".to_owned())) || (r.tool_choice == Some(ToolChoice::Required) && r.tools.len() == 1)),
-    probe("no call now", [
+    probe("tool choice: none", [
         r#""tools":[{"type":"function","function":{"name":"f","parameters":{"type":"object","properties":{}}}}],"tool_choice":"none""#,
         r#""tools":[{"type":"function","name":"f","parameters":{"type":"object","properties":{}}}],"tool_choice":"none""#,
         r#""tools":[{"name":"f","input_schema":{"type":"object","properties":{}}}],"tool_choice":{"type":"none"}"#,
         r#""tools":[{"functionDeclarations":[{"name":"f"}]}],"toolConfig":{"functionCallingConfig":{"mode":"NONE"}}"#,
         r#""tools":[{"type":"function","function":{"name":"f","parameters":{"type":"object","properties":{}}}}],"tool_choice":"NONE""#,
     ], |r| r.tool_choice == Some(ToolChoice::None) || r.tools.is_empty()),
-    probe("one call at a time", [
+    probe("parallel tool calls disabled", [
         r#""tools":[{"type":"function","function":{"name":"f","parameters":{"type":"object","properties":{}}}}],"parallel_tool_calls":false"#,
         r#""tools":[{"type":"function","name":"f","parameters":{"type":"object","properties":{}}}],"parallel_tool_calls":false"#,
         r#""tools":[{"name":"f","input_schema":{"type":"object","properties":{}}}],"tool_choice":{"type":"auto","disable_parallel_tool_use":true}"#,
         "",
         "",
     ], |r| r.parallel_tool_calls == Some(false)),
-    probe("a function's result", [
+    probe("tool result", [
         r#""messages":[{"role":"assistant","tool_calls":[{"id":"c","type":"function","function":{"name":"f","arguments":"{}"}}]},{"role":"tool","tool_call_id":"c","content":"PROBE"}]"#,
         r#""input":[{"type":"function_call","call_id":"c","name":"f","arguments":"{}"},{"type":"function_call_output","call_id":"c","output":"PROBE"}]"#,
         r#""messages":[{"role":"assistant","content":[{"type":"tool_use","id":"c","name":"f","input":{}}]},{"role":"user","content":[{"type":"tool_result","tool_use_id":"c","content":"PROBE"}]}]"#,
         r#""contents":[{"role":"model","parts":[{"functionCall":{"id":"c","name":"f","args":{}}}]},{"role":"user","parts":[{"functionResponse":{"id":"c","name":"f","response":{"output":"PROBE"}}}]}]"#,
         r#""messages":[{"role":"assistant","tool_calls":[{"id":"c","type":"function","function":{"name":"f","arguments":"{}"}}]},{"role":"tool","tool_call_id":"c","content":[{"type":"document","document":{"data":{"a":"PROBE"}}}]}]"#,
     ], |r| says(r, "PROBE")),
-    probe("that a function failed", [
+    probe("tool error", [
         r#""messages":[{"role":"assistant","tool_calls":[{"id":"c","type":"function","function":{"name":"f","arguments":"{}"}}]},{"role":"tool","tool_call_id":"c","is_error":true,"content":"x"}]"#,
         "",
         r#""messages":[{"role":"assistant","content":[{"type":"tool_use","id":"c","name":"f","input":{}}]},{"role":"user","content":[{"type":"tool_result","tool_use_id":"c","is_error":true,"content":"x"}]}]"#,
         r#""contents":[{"role":"model","parts":[{"functionCall":{"id":"c","name":"f","args":{}}}]},{"role":"user","parts":[{"functionResponse":{"id":"c","name":"f","response":{"error":"x"}}}]}]"#,
         "",
     ], |r| says(r, "Error") || has(r, |content| matches!(content, Content::ToolResult { is_error: true, .. }))),
-    probe("tools that take any text", [
+    probe("custom (free-text) tools", [
         r#""tools":[{"type":"custom","custom":{"name":"x"}}]"#,
         r#""tools":[{"type":"custom","name":"x"}]"#,
         "",
         "",
         "",
     ], |r| r.tools.len() == 1),
-    probe("tools that run at the provider", [
+    probe("server-side tools", [
         r#""web_search_options":{}"#,
         r#""tools":[{"type":"web_search"}]"#,
         r#""tools":[{"type":"web_search_20250305","name":"web_search"}]"#,
         r#""tools":[{"googleSearch":{}}]"#,
         "",
     ], |_| true),
-    probe("JSON of a schema", [
+    probe("JSON schema output", [
         r#""response_format":{"type":"json_schema","json_schema":{"name":"n","schema":{"type":"object","properties":{},"required":[],"additionalProperties":false}}}"#,
         r#""text":{"format":{"type":"json_schema","name":"n","schema":{"type":"object","properties":{},"required":[],"additionalProperties":false}}}"#,
         r#""output_config":{"format":{"type":"json_schema","schema":{"type":"object","properties":{},"required":[],"additionalProperties":false}}}"#,
         r#""generationConfig":{"responseMimeType":"application/json","responseJsonSchema":{"type":"object","properties":{},"required":[],"additionalProperties":false}}"#,
         r#""response_format":{"type":"json_object","json_schema":{"type":"object","properties":{},"required":[],"additionalProperties":false}}"#,
     ], |r| matches!(r.format, Some(OutputFormat::JsonSchema(_)))),
-    probe("any JSON", [
+    probe("JSON mode", [
         r#""response_format":{"type":"json_object"}"#,
         r#""text":{"format":{"type":"json_object"}}"#,
         "",
         r#""generationConfig":{"responseMimeType":"application/json"}"#,
         r#""response_format":{"type":"json_object"}"#,
     ], |r| r.format == Some(OutputFormat::JsonObject) || says(r, "JSON")),
-    probe("an effort to think", [
+    probe("reasoning effort", [
         r#""reasoning_effort":"high""#,
         r#""reasoning":{"effort":"high"}"#,
         r#""output_config":{"effort":"high"}"#,
         r#""generationConfig":{"thinkingConfig":{"thinkingLevel":"HIGH"}}"#,
         r#""thinking":{"type":"enabled"}"#,
     ], |r| r.reasoning.effort.is_some() || r.reasoning.mode.is_some()),
-    probe("a budget of thinking", [
+    probe("thinking budget", [
         r#""max_tokens":9000,"thinking":{"type":"enabled","budget_tokens":2000}"#,
         "",
         r#""max_tokens":9000,"thinking":{"type":"enabled","budget_tokens":2000}"#,
         r#""generationConfig":{"maxOutputTokens":9000,"thinkingConfig":{"thinkingBudget":2000}}"#,
         r#""max_tokens":9000,"thinking":{"type":"enabled","token_budget":2000}"#,
     ], |r| r.reasoning.effort.is_some() || r.reasoning.mode.is_some()),
-    probe("earlier thinking, signed", [
+    probe("signed thinking from earlier turns", [
         r#""messages":[{"role":"assistant","content":"x","thinking_blocks":[{"type":"thinking","thinking":"t","signature":"c2ln"},{"type":"thinking","thinking":"t","signature":"google:c2ln"},{"type":"thinking","thinking":"t","signature":"openai:rs:c2ln"}]}]"#,
         r#""input":[{"type":"reasoning","id":"a","summary":[],"encrypted_content":"dG9sbGdhdGU6c2lnbmF0dXJlOmMybG4="},{"type":"reasoning","id":"b","summary":[],"encrypted_content":"dG9sbGdhdGU6c2lnbmF0dXJlOmdvb2dsZTpjMmxu"},{"role":"assistant","content":"x"}]"#,
         r#""messages":[{"role":"assistant","content":[{"type":"thinking","thinking":"t","signature":"c2ln"},{"type":"thinking","thinking":"t","signature":"google:c2ln"},{"type":"thinking","thinking":"t","signature":"openai:rs:c2ln"},{"type":"text","text":"x"}]}]"#,
         r#""contents":[{"role":"model","parts":[{"text":"t","thought":true},{"text":"x","thoughtSignature":"dG9sbGdhdGU6c2lnbmF0dXJlOmMybG4="},{"text":"t","thought":true},{"text":"x","thoughtSignature":"dG9sbGdhdGU6c2lnbmF0dXJlOm9wZW5haTpyczpjMmxu"}]}]"#,
         "",
     ], |r| has(r, |content| matches!(content, Content::Thinking { signature: Some(_), .. }))),
-    probe("marks for the prompt's cache", [
+    probe("prompt cache markers", [
         r#""messages":[{"role":"user","content":[{"type":"text","text":"x","cache_control":{"type":"ephemeral"}}]}]"#,
         r#""input":[{"role":"user","content":[{"type":"input_text","text":"x","cache_control":{"type":"ephemeral"}}]}]"#,
         r#""messages":[{"role":"user","content":[{"type":"text","text":"x","cache_control":{"type":"ephemeral"}}]}]"#,
         "",
         "",
     ], |r| parts(r).any(|part| part.cache.is_some())),
-    probe("the longest answer", [
+    probe("max output tokens", [
         r#""max_completion_tokens":9"#,
         r#""max_output_tokens":9"#,
         r#""max_tokens":9"#,
         r#""generationConfig":{"maxOutputTokens":9}"#,
         r#""max_tokens":9"#,
     ], |r| r.max_output == Some(9)),
-    probe("texts that end it", [
+    probe("stop sequences", [
         r#""stop":["END"]"#,
         "",
         r#""stop_sequences":["END"]"#,
@@ -289,7 +290,7 @@ pub(super) static REQUESTS: [Probe; 34] = [
         r#""generationConfig":{"presencePenalty":0.5}"#,
         r#""presence_penalty":0.5"#,
     ], |r| r.sampling.presence_penalty == Some(0.5)),
-    probe("a seed", [
+    probe("seed", [
         r#""seed":7"#,
         "",
         "",
@@ -303,21 +304,21 @@ pub(super) static REQUESTS: [Probe; 34] = [
         r#""generationConfig":{"responseLogprobs":true}"#,
         r#""logprobs":true"#,
     ], |r| r.likelihoods.is_some()),
-    probe("several answers", [
+    probe("multiple choices", [
         r#""n":2"#,
         "",
         "",
         r#""generationConfig":{"candidateCount":2}"#,
         "",
     ], |_| true),
-    probe("who the end user is", [
+    probe("end user ID", [
         r#""user":"u""#,
         r#""safety_identifier":"u""#,
         r#""metadata":{"user_id":"u"}"#,
         "",
         "",
     ], |r| r.user.as_deref() == Some("u")),
-    probe("ordinary capacity only", [
+    probe("standard service tier", [
         r#""service_tier":"default""#,
         r#""service_tier":"default""#,
         r#""service_tier":"standard_only""#,
@@ -326,7 +327,7 @@ pub(super) static REQUESTS: [Probe; 34] = [
     ], |r| r.tier.is_some()),
 ];
 
-/// What an answer may have, and whether one still has it.
+/// One response feature: its name, a response that has it, and a check that it is still present.
 pub(super) type Answer = (&'static str, fn() -> Reply, fn(&Reply) -> bool);
 
 fn reply(blocks: Vec<Block>, reason: StopReason, usage: Usage) -> Reply {
@@ -379,19 +380,19 @@ fn ended(reason: StopReason) -> Reply {
 #[rustfmt::skip]
 pub(super) static ANSWERS: [Answer; 16] = [
     ("text",                            || ended(StopReason::EndTurn),                          |r| r.blocks == text()),
-    ("a generated image",               || reply(vec![Block::Image(image())], StopReason::EndTurn, USAGE), |r| r.blocks == [Block::Image(image())] || r.blocks == [Block::Text(image().markdown())]),
-    ("several calls at once",           || reply(calls(), StopReason::ToolUse, USAGE),          |r| r.blocks.len() == 2 && r.stop.reason == StopReason::ToolUse),
+    ("generated image",                 || reply(vec![Block::Image(image())], StopReason::EndTurn, USAGE), |r| r.blocks == [Block::Image(image())] || r.blocks == [Block::Text(image().markdown())]),
+    ("parallel tool calls",             || reply(calls(), StopReason::ToolUse, USAGE),          |r| r.blocks.len() == 2 && r.stop.reason == StopReason::ToolUse),
     ("thinking",                        || reply(thinking(None), StopReason::EndTurn, USAGE),   |r| matches!(&r.blocks[0], Block::Thinking { text, .. } if text == "t")),
-    ("the signature of thinking",       || reply(thinking(Some("c2ln")), StopReason::EndTurn, USAGE), |r| matches!(&r.blocks[0], Block::Thinking { signature: Some(by), .. } if by == "c2ln")),
+    ("thinking signature",              || reply(thinking(Some("c2ln")), StopReason::EndTurn, USAGE), |r| matches!(&r.blocks[0], Block::Thinking { signature: Some(by), .. } if by == "c2ln")),
     ("input and output tokens",         || ended(StopReason::EndTurn),                          |r| r.usage.is_some_and(|usage| (usage.input, usage.output) == (9, 7))),
-    ("tokens read from a cache",        || ended(StopReason::EndTurn),                          |r| r.usage.is_some_and(|usage| usage.cached_input == 4)),
-    ("tokens written to a cache",       || ended(StopReason::EndTurn),                          |r| r.usage.is_some_and(|usage| usage.cache_creation_input == 2)),
-    ("tokens of thinking",              || ended(StopReason::EndTurn),                          |r| r.usage.is_some_and(|usage| usage.reasoning == 3)),
+    ("cache read tokens",               || ended(StopReason::EndTurn),                          |r| r.usage.is_some_and(|usage| usage.cached_input == 4)),
+    ("cache write tokens",              || ended(StopReason::EndTurn),                          |r| r.usage.is_some_and(|usage| usage.cache_creation_input == 2)),
+    ("reasoning tokens",                || ended(StopReason::EndTurn),                          |r| r.usage.is_some_and(|usage| usage.reasoning == 3)),
     ("log probabilities",               || Reply { chosen: chosen(), ..ended(StopReason::EndTurn) }, |r| r.chosen.iter().map(|chosen| &chosen.token).eq([&chosen()[0].token])),
-    ("those of other tokens",           || Reply { chosen: chosen(), ..ended(StopReason::EndTurn) }, |r| r.chosen == chosen()),
-    ("its end: too long",               || ended(StopReason::MaxTokens),                        |r| r.stop.reason == StopReason::MaxTokens),
-    ("its end: refused, or filtered",   || ended(StopReason::Refusal),                          |r| r.stop.reason == StopReason::Refusal),
-    ("its end: one of the client's texts", || ended(StopReason::StopSequence),                  |r| r.stop.reason == StopReason::StopSequence),
-    ("its end: the context is full",    || ended(StopReason::ContextWindow),                    |r| r.stop.reason == StopReason::ContextWindow),
-    ("its end: paused",                 || ended(StopReason::Pause),                            |r| r.stop.reason == StopReason::Pause),
+    ("top log probabilities",           || Reply { chosen: chosen(), ..ended(StopReason::EndTurn) }, |r| r.chosen == chosen()),
+    ("stop reason: max tokens",         || ended(StopReason::MaxTokens),                        |r| r.stop.reason == StopReason::MaxTokens),
+    ("stop reason: refusal or filter",  || ended(StopReason::Refusal),                          |r| r.stop.reason == StopReason::Refusal),
+    ("stop reason: stop sequence",      || ended(StopReason::StopSequence),                     |r| r.stop.reason == StopReason::StopSequence),
+    ("stop reason: context window",     || ended(StopReason::ContextWindow),                    |r| r.stop.reason == StopReason::ContextWindow),
+    ("stop reason: paused",             || ended(StopReason::Pause),                            |r| r.stop.reason == StopReason::Pause),
 ];

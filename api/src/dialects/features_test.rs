@@ -14,18 +14,18 @@ use super::{ChatFields, EncodeTarget};
 use crate::canonical::{Echo, Event, Reply};
 
 const INTRODUCTION: &str = "\
-# What is carried between dialects
+# Translation support
 
-Made by the tests of `api` from what the translation does (`UPDATE_GOLDEN=1 cargo test -p tollgate-api features` renews it).
-Where client and backend speak the same dialect everything passes as it is and no table is needed.
+The `api` tests generate this file by running the translation. To update it, run `UPDATE_GOLDEN=1 cargo test -p tollgate-api features`.
+If the client and the backend use the same dialect, everything passes through unchanged.
 
-- **carried**: it reaches the backend, in the backend's own form
-- **dropped**: left out without a word, since it is a hint or the backend's API refuses it
-- **refused**: the client gets 422, which names this field
-- **–**: the client's dialect can't say it
+- **translated**: it arrives in the receiver's format
+- **dropped**: silently omitted, because it is a hint or the backend's API rejects it
+- **refused**: the client gets a 422 error that names the field
+- **–**: the client's dialect does not have the feature
 
-Messages and Cohere responses have no image type, so a generated image is carried as Markdown text with a data URL.
-Images are read from Gemini, responses and chat backends; from the others, the row shows only that such text is carried.
+Messages and Cohere responses have no image type, so a generated image is returned as Markdown text with a data URL.
+Images are read from Gemini, Responses and chat backends. For other backends, the row shows only that such text is preserved.
 [Endpoints](../deploy/docs/endpoints.md) has the rules that depend on the model.
 
 ";
@@ -37,13 +37,13 @@ fn the_table_says_what_is_so() {
         let upstreams: Vec<&Upstream> =
             UPSTREAMS.iter().filter(|upstream| !std::ptr::eq(upstream.codec, client.codec)).collect();
         write!(text, "## {}\n\n", client.name).unwrap();
-        heading(&mut text, "the request asks for, or has", "to", &upstreams);
+        heading(&mut text, "request feature", "to", &upstreams);
         for probe in &REQUESTS {
             let cells = upstreams.iter().map(|upstream| asked(client, upstream, probe));
             row(&mut text, probe.what, cells);
         }
         text.push('\n');
-        heading(&mut text, "the answer has", "from", &upstreams);
+        heading(&mut text, "response feature", "from", &upstreams);
         for (what, reply, is_there) in ANSWERS {
             let reply = reply();
             row(
@@ -91,7 +91,7 @@ fn asked(client: &Client, upstream: &Upstream, probe: &Probe) -> String {
             let read = (upstream.codec.decode_request)(&sent).unwrap_or_else(|error| {
                 panic!("{} to {}: {error} in {}", client.name, upstream.name, String::from_utf8_lossy(&sent))
             });
-            if (probe.is_there)(&read) { "carried" } else { "dropped" }.to_owned()
+            if (probe.is_there)(&read) { "translated" } else { "dropped" }.to_owned()
         }
         Err(error) => {
             let field = error.param.unwrap_or_else(|| panic!("{}: {}", probe.what, error.message));
@@ -115,8 +115,8 @@ fn answered(client: &Client, upstream: &Upstream, reply: &Reply, is_there: fn(&R
     let streamed = collected(&events);
     assert!(!events.iter().any(|event| matches!(event, Event::Failed { .. })));
     match (is_there(&whole), is_there(&streamed)) {
-        (true, true) => "carried",
-        (true, false) => "carried, not in streams",
+        (true, true) => "translated",
+        (true, false) => "translated, except in streams",
         (false, true) => "in streams only",
         (false, false) => "dropped",
     }

@@ -1,8 +1,8 @@
-//! Reads a client's JSON object field by field and knows the path of each, so that nothing is lost without a name.
+//! Reads a client's JSON object field by field, tracking each field's path for error messages.
 //!
-//! Every field is either taken, ignored by name, or refused by [`Fields::finish`]: a field that nobody thought of can
-//! not disappear in a translation. Values stay slices of the body until they are taken. `null` reads as absent,
-//! which is how all the APIs mean it.
+//! Every field must be consumed or explicitly ignored; [`Fields::finish`] refuses the rest. An unknown field therefore
+//! cannot be lost silently in translation. Values remain slices of the body until they are consumed. `null` is treated
+//! as absent, as in all the APIs.
 
 use std::borrow::Cow;
 
@@ -14,26 +14,26 @@ use crate::canonical::{Json, Place};
 use crate::error::Untranslatable;
 use crate::slice::{self, Elements, Members, Slice};
 
-/// An object's fields that have not been taken yet.
+/// The fields of an object that have not been consumed yet.
 pub(super) struct Fields<'a> {
     left: Members<'a>,
-    /// Whether a name that is written otherwise is meant.
+    /// Accepts alternative spellings of a field name.
     spelling: Option<fn(&str, &str) -> bool>,
 }
 
-/// A value that is written either as text or as a list of typed parts.
+/// A value that is either a string or a list of typed parts.
 pub(super) enum TextOrParts<'a> {
     Text(String),
     Parts(Objects<'a>),
 }
 
-/// An element of a list that holds texts, objects, or both.
+/// An element of a list of strings, objects, or both.
 pub(super) enum TextOrObject<'a> {
     Text(String, Place),
     Object(Fields<'a>),
 }
 
-/// The objects of a list, one after the other: each is read when it is its turn.
+/// A lazy iterator over the objects in a list.
 #[derive(Default)]
 pub(super) struct Objects<'a> {
     alone: Option<Fields<'a>>,
@@ -41,15 +41,15 @@ pub(super) struct Objects<'a> {
 }
 
 impl<'a> Fields<'a> {
-    /// The top-level object of a body that [`peek`](crate::peek) let through.
+    /// The top-level object of a body that passed [`peek`](crate::peek).
     pub(super) fn of_body(body: &'a [u8]) -> Result<Self, Untranslatable> {
         let members = std::str::from_utf8(body).ok().and_then(Slice::of).and_then(Slice::members);
         let left =
-            members.ok_or_else(|| Untranslatable::new("The body is not a JSON object that can be read."))?;
+            members.ok_or_else(|| Untranslatable::new("The request body is not a valid JSON object."))?;
         Ok(Self { left, spelling: None })
     }
 
-    /// The object `value`, which stands at `place`.
+    /// Reads `value` as an object. The closure supplies its path for errors.
     pub(super) fn of(value: Slice<'a>, place: impl FnOnce() -> Place) -> Result<Self, Untranslatable> {
         let json = value.json;
         match value.members() {
@@ -58,7 +58,7 @@ impl<'a> Fields<'a> {
         }
     }
 
-    /// The same object, whose members may also be named as `spelling` says, of what is written and what is looked for.
+    /// Also accepts the field names for which `matcher(actual, expected)` is true.
     pub(super) fn spelled(self, spelling: fn(&str, &str) -> bool) -> Self {
         Self { spelling: Some(spelling), ..self }
     }
@@ -68,50 +68,50 @@ impl<'a> Fields<'a> {
         move |written, name| written == name || spelling.is_some_and(|is| is(written, name))
     }
 
-    /// Where this object stands.
+    /// The path of this object.
     pub(super) fn place(&self) -> Place {
         self.left.place()
     }
 
-    /// Where this object's field `name` stands.
+    /// The path of the field `name`.
     pub(super) fn path_of(&self, name: &str) -> Place {
         self.place().member(name)
     }
 
-    /// Whether the field is there and says something.
+    /// Whether the field is present and not `null`.
     pub(super) fn has(&self, name: &str) -> bool {
         self.look(name).is_some()
     }
 
-    /// The field's value, unread.
+    /// Consumes the field without parsing it.
     pub(super) fn raw(&mut self, name: &str) -> Option<Slice<'a>> {
         let is = self.is();
         self.left.take(|written| is(written, name)).filter(|value| value.json != "null")
     }
 
-    /// The field's value, if it is there.
+    /// Consumes and parses an optional field.
     pub(super) fn optional<T: Readable<'a>>(&mut self, name: &str) -> Result<Option<T>, Untranslatable> {
         self.raw(name).map(|value| read(value.json, || self.path_of(name))).transpose()
     }
 
-    /// The field's value.
+    /// Consumes and parses a required field.
     pub(super) fn required<T: Readable<'a>>(&mut self, name: &str) -> Result<T, Untranslatable> {
         self.optional(name)?.ok_or_else(|| self.missing(name))
     }
 
-    /// The field's value as it is written; it is still to be taken.
+    /// Returns the field's raw JSON without consuming it.
     pub(super) fn look(&self, name: &str) -> Option<&'a str> {
         let is = self.is();
         let found = self.left.iter().find(|(written, json)| is(written, name) && *json != "null");
         found.map(|(_, json)| json)
     }
 
-    /// The field's JSON as written.
+    /// Consumes the field as raw JSON.
     pub(super) fn json(&mut self, name: &str) -> Result<Option<Json>, Untranslatable> {
         self.json_as(name, |value| value.json.to_owned())
     }
 
-    /// The field's JSON as `write` has it.
+    /// Consumes the field and converts it to JSON with `convert`.
     pub(super) fn json_as(
         &mut self,
         name: &str,
@@ -120,24 +120,24 @@ impl<'a> Fields<'a> {
         self.raw(name).map(|value| self.checked(name, write(value))).transpose()
     }
 
-    /// JSON that was made of the field `name`.
+    /// Validates JSON that was derived from the field `name`.
     pub(super) fn checked(&self, name: &str, json: String) -> Result<Json, Untranslatable> {
         let checked =
             RawValue::from_string(json).map_err(|error| cannot_be_read(&error, &self.path_of(name)));
         checked.map(Json)
     }
 
-    /// The field, an object.
+    /// Consumes an object field.
     pub(super) fn object(&mut self, name: &str) -> Result<Option<Self>, Untranslatable> {
         self.raw(name).map(|value| Self::of(value, || self.path_of(name))).transpose()
     }
 
-    /// The field, a list of objects; absent reads as empty.
+    /// Consumes a list of objects. An absent field is an empty list.
     pub(super) fn objects(&mut self, name: &str) -> Result<Objects<'a>, Untranslatable> {
         self.raw(name).map_or(Ok(Objects::default()), |value| list(value, || self.path_of(name)))
     }
 
-    /// The field, a list of texts and objects; absent reads as empty.
+    /// Consumes a list of strings and objects. An absent field is an empty list.
     pub(super) fn texts_or_objects(
         &mut self,
         name: &str,
@@ -156,7 +156,7 @@ impl<'a> Fields<'a> {
         }))
     }
 
-    /// The field, a list of objects or one object alone; absent reads as empty.
+    /// Consumes a list of objects or a single object. An absent field is an empty list.
     pub(super) fn one_or_more(&mut self, name: &str) -> Result<Objects<'a>, Untranslatable> {
         match self.raw(name) {
             Some(value) if value.json.starts_with('{') => {
@@ -168,7 +168,7 @@ impl<'a> Fields<'a> {
         }
     }
 
-    /// The field, text or a list of objects.
+    /// Consumes a string or a list of objects.
     pub(super) fn text_or_parts(&mut self, name: &str) -> Result<Option<TextOrParts<'a>>, Untranslatable> {
         let Some(value) = self.raw(name) else {
             return Ok(None);
@@ -180,31 +180,31 @@ impl<'a> Fields<'a> {
         }
     }
 
-    /// Takes the fields that are left, as they are written: a comma goes before each.
+    /// Consumes all remaining fields as raw JSON members, each preceded by a comma.
     pub(super) fn rest(&mut self) -> String {
         let mut rest = String::new();
         for (member, json) in self.left.iter() {
-            let name = serde_json::to_string(member).expect("a string always serialises");
+            let name = serde_json::to_string(member).expect("a string always serializes");
             rest.extend([",", &name, ":", json]);
         }
         self.left.forget(|_| true);
         rest
     }
 
-    /// Forgets fields that may be dropped.
+    /// Discards fields that are safe to drop.
     pub(super) fn ignore(&mut self, names: &[&str]) {
         let is = self.is();
         self.left.forget(|written| names.iter().any(|name| is(written, name)));
     }
 
-    /// Refuses the field `name` because of `why`, a sentence.
+    /// The error that refuses the field `name`. `reason` completes the sentence and ends with a period.
     pub(super) fn refuse(&self, name: &str, why: &str) -> Untranslatable {
         let path = self.path_of(name);
         let message = format!("`{path}` cannot be translated for this model: {why}");
         Untranslatable::at(path.to_string(), message)
     }
 
-    /// Refuses the field `name` unless it is absent or holds one of `harmless`, given as JSON.
+    /// Refuses the field `name` unless it is absent or equal to one of the raw JSON values in `allowed`.
     pub(super) fn only(&mut self, name: &str, harmless: &[&str], why: &str) -> Result<(), Untranslatable> {
         match self.raw(name) {
             Some(value) if !harmless.contains(&value.json) => Err(self.refuse(name, why)),
@@ -212,17 +212,17 @@ impl<'a> Fields<'a> {
         }
     }
 
-    /// Every field must have been taken by now; one that holds `null` says nothing.
+    /// Refuses the first field that was not consumed, unless it is `null`.
     pub(super) fn finish(self) -> Result<(), Untranslatable> {
         match self.left.iter().find(|(_, json)| *json != "null") {
             None => Ok(()),
             Some((name, _)) => {
-                Err(self.refuse(name, "its API has no such field, and dropping it could change the answer."))
+                Err(self.refuse(name, "its API has no such field, and dropping it could change the output."))
             }
         }
     }
 
-    /// Refuses the request because the field `name` is not there.
+    /// The error for a missing required field.
     pub(super) fn missing(&self, name: &str) -> Untranslatable {
         let path = self.path_of(name);
         let message = format!("`{path}` is missing.");
@@ -230,12 +230,12 @@ impl<'a> Fields<'a> {
     }
 }
 
-/// What a field may be read as.
+/// A type that a field can be parsed as.
 pub(super) trait Readable<'a>: Sized {
     fn of(json: &'a str) -> serde_json::Result<Self>;
 }
 
-/// Texts are most of what a request consists of.
+/// A fast path for strings, which make up most of a request.
 impl<'a> Readable<'a> for Cow<'a, str> {
     fn of(json: &'a str) -> serde_json::Result<Self> {
         slice::string(json).map_or_else(|| serde_json::from_str(json).map(Cow::Owned), Ok)
@@ -260,7 +260,7 @@ macro_rules! readable {
 
 readable!(bool, u64, i64, f64, Vec<String>, &'a RawValue);
 
-/// Reads `value`, which stands at `place`.
+/// Parses `value`. The closure supplies its path for errors.
 fn read<'a, T: Readable<'a>>(value: &'a str, place: impl FnOnce() -> Place) -> Result<T, Untranslatable> {
     T::of(value).map_err(|error| cannot_be_read(&error, &place()))
 }
@@ -286,22 +286,22 @@ impl<'a> Iterator for Objects<'a> {
     }
 }
 
-/// An object of which nothing is read: what it is expected to be has this name.
+/// Used only to make serde report "expected an object".
 #[derive(Deserialize)]
 #[serde(expecting = "an object")]
 struct Object {}
 
-/// Why `value` is no `T`.
+/// The error for a `value` that could not be read as a `T`.
 fn unread<'a, T: Deserialize<'a>>(value: &'a str, place: &Place) -> Untranslatable {
     match serde_json::from_str::<T>(value) {
         Err(error) => cannot_be_read(&error, place),
-        Ok(_) => Untranslatable::at(place.to_string(), format!("`{place}` has more members than are read.")),
+        Ok(_) => Untranslatable::at(place.to_string(), format!("`{place}` has too many fields.")),
     }
 }
 
 fn cannot_be_read(error: &serde_json::Error, place: &Place) -> Untranslatable {
     let error = error.to_string();
-    // The position counts from the start of the value, which would mislead.
+    // serde's position is relative to the value, not the body, so it would be misleading.
     let what = error.split(" at line ").next().unwrap_or_default();
-    Untranslatable::at(place.to_string(), format!("`{place}` cannot be read: {what}."))
+    Untranslatable::at(place.to_string(), format!("`{place}` is invalid: {what}."))
 }

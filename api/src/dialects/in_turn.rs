@@ -1,31 +1,31 @@
-//! One call after the other, for streams in which a block is over before the next begins. Upstreams may speak of several calls
-//! at once, so what can't be said yet is held:
+//! Reorders interleaved tool calls for stream formats in which each block must end before the next starts. Events
+//! that cannot be emitted yet are queued:
 //!
 //! ```text
 //! in:   call 0 {"a":   call 1 {   call 0 1}              call 1 }
-//! out:  call 0 {"a":   (held)     call 0 1} · call 1 {   call 1 }
+//! out:  call 0 {"a":   (queued)   call 0 1} · call 1 {   call 1 }
 //! ```
 
 use super::balance::Balance;
 use crate::canonical::Event;
 
-/// Says what a call is waited for with once that call is whole.
+/// Queues other events until the arguments of the open tool call are complete.
 #[derive(Default)]
 pub(super) struct InTurn {
-    /// The call that is spoken of.
+    /// The index of the open call, and the state of its arguments.
     open: Option<(usize, Balance)>,
-    /// Events that must wait until it is whole.
+    /// Events that wait for the open call to complete.
     held: Vec<Event>,
 }
 
 impl InTurn {
-    /// Says a piece of content and what it makes room for, or holds it.
+    /// Emits or queues a content event, then emits any events that it unblocks.
     pub(super) fn take(&mut self, event: &Event, say: &mut impl FnMut(&Event)) {
         self.content(event, say);
         self.release(say);
     }
 
-    /// Nothing more will come: calls that never became whole must not hold back the others.
+    /// Flushes the queue at the end of the stream, so that incomplete calls do not block the others.
     pub(super) fn finish(&mut self, say: &mut impl FnMut(&Event)) {
         while !self.held.is_empty() {
             self.open = None;
@@ -43,14 +43,14 @@ impl InTurn {
             (Event::ToolCallArguments { index, text }, Some((open, balance))) if index == open => {
                 balance.feed(text);
             }
-            // Those of a call that is whole and over already can only be white space.
+            // Further arguments for a completed call can only be whitespace.
             (Event::ToolCallArguments { .. }, _) => return,
             (_, open) => *open = None,
         }
         say(event);
     }
 
-    /// While a call is not whole, only it may be talked about; and nothing overtakes what is held.
+    /// While a call is incomplete, only its own arguments are emitted. Other events never overtake queued ones.
     fn must_wait(&self, event: &Event) -> bool {
         self.open.as_ref().is_some_and(|(index, balance)| {
             let own = matches!(event, Event::ToolCallArguments { index: of, .. } if of == index);
@@ -65,12 +65,12 @@ impl InTurn {
         }
     }
 
-    /// A call that becomes whole on the way makes room for what had to wait again.
+    /// Replays the queue. Events can be queued again behind another call, and are released if that call completes.
     fn say_held(&mut self, say: &mut impl FnMut(&Event)) {
         for event in std::mem::take(&mut self.held) {
             self.content(&event, say);
         }
-        // Each round ends a call, so the rounds end.
+        // Each round completes a call, so the recursion terminates.
         self.release(say);
     }
 }

@@ -1,4 +1,4 @@
-//! How likely the words of an answer were, as both of OpenAI's APIs write it; and no where an API can't tell.
+//! Logprobs in the format that both OpenAI APIs share, and the refusal for APIs that have none.
 
 use serde::{Deserialize, Serialize};
 
@@ -6,10 +6,10 @@ use crate::borrowed::Text;
 use crate::canonical::{Chosen, Likely, Request};
 use crate::error::Untranslatable;
 
-/// What OpenAI writes for a token that has no chance.
+/// OpenAI's logprob for a token with negligible probability.
 const NEVER: f64 = -9999.0;
 
-/// A token of the text, and others in its place.
+/// An output token and its top alternatives, from an upstream.
 #[derive(Deserialize)]
 pub(super) struct TokenRead<'a> {
     #[serde(borrow, default)]
@@ -40,7 +40,7 @@ impl From<TokenRead<'_>> for Chosen {
     }
 }
 
-/// The same, written.
+/// An output token and its top alternatives, for a client.
 #[derive(Serialize)]
 pub(super) struct TokenWritten<'a> {
     #[serde(flatten)]
@@ -67,7 +67,7 @@ impl<'a> From<&'a Chosen> for TokenWritten<'a> {
     }
 }
 
-/// Refuses the wish to be told where an API can't.
+/// Refuses a request for logprobs.
 pub(super) fn refuse(request: &Request) -> Result<(), Untranslatable> {
     let Some(wish) = &request.likelihoods else { return Ok(()) };
     let place = &wish.place;

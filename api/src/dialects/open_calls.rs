@@ -1,10 +1,10 @@
-//! Calls of a stream that tells its blocks apart by numbers of its own: ours count calls alone.
+//! Maps a stream's block indexes to canonical tool call indexes, which count only tool calls.
 
 use std::collections::BTreeMap;
 
 use crate::canonical::{Event, ToolsAsked};
 
-/// Those that have begun and not ended.
+/// The tool calls that have started but not ended.
 #[derive(Default)]
 pub(super) struct OpenCalls {
     begun: usize,
@@ -17,7 +17,7 @@ struct OpenCall {
 }
 
 impl OpenCalls {
-    /// The block `number` is a call.
+    /// Starts a tool call in the block with index `block`.
     pub(super) fn begin(&mut self, number: u64, id: String, name: String) -> Event {
         let index = self.begun;
         self.begun += 1;
@@ -25,20 +25,20 @@ impl OpenCalls {
         Event::ToolCallStarted { index, id, name }
     }
 
-    /// A piece of its arguments. None: it is no open call, or nothing was said.
+    /// Appends an arguments fragment. Returns `None` if the block is not an open call or there is no text.
     pub(super) fn argue(&mut self, number: u64, text: Option<String>) -> Option<Event> {
         let (call, text) = (self.open.get_mut(&number)?, text?);
         call.argued = true;
         Some(Event::ToolCallArguments { index: call.index, text })
     }
 
-    /// Clients expect arguments to be JSON even where there are none.
+    /// Ends a call. A call without arguments gets `{}`, because clients expect JSON.
     pub(super) fn end(&mut self, number: u64) -> Option<Event> {
         let OpenCall { index, argued } = self.open.remove(&number)?;
         (!argued).then(|| Event::ToolCallArguments { index, text: "{}".to_owned() })
     }
 
-    /// Whether there was any.
+    /// Whether the stream had any tool call.
     pub(super) const fn asked(&self) -> ToolsAsked {
         if self.begun > 0 { ToolsAsked::Some } else { ToolsAsked::None }
     }

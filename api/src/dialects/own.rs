@@ -1,18 +1,18 @@
-//! What one provider's API alone has, and a client of another dialect puts beside its own: it passes where the backend is that
-//! provider's, as it is written.
+//! Vendor extensions: fields and tools of one provider's API that a client adds to a request in another dialect. They
+//! are passed on unchanged if the backend is that provider.
 //!
-//! | a client sends, in either spelling | whose | elsewhere |
+//! | client sends (Google's fields in camel or snake case) | vendor | for other backends |
 //! | --- | --- | --- |
-//! | `safetySettings`, `labels`, `generationConfig` | Google's | dropped: settings of its filters, bills and models |
-//! | `cachedContent` | Google's | refused |
-//! | `extra_body.google`, with `thinking_config` and the fields above | as Google's own OpenAI-compatible endpoint has them | the same |
-//! | tools of the types `google_search`, `enterprise_search`, `url_context`, `google_maps`, `code_execution`, or named so alone | Google's | refused |
-//! | `container`, `mcp_servers`, tools of a dated type such as `web_search_20250305` | Anthropic's | refused |
-//! | `documents`, `citation_options` | Cohere's | refused |
-//! | `prompt_cache_key`, `prompt_cache_retention` | OpenAI's Responses API | dropped: cache hints |
-//! | `safety_mode` | Cohere's | dropped: what is said around its own prompts |
+//! | `safetySettings`, `labels`, `generationConfig` | Google | dropped: settings for its filters, billing and models |
+//! | `cachedContent` | Google | refused |
+//! | `extra_body.google`, with `thinking_config` and the fields above | Google, as at its OpenAI-compatible endpoint | as above |
+//! | tools whose type or key is `google_search`, `enterprise_search`, `url_context`, `google_maps` or `code_execution` | Google | refused |
+//! | `container`, `mcp_servers`, tools with a dated type such as `web_search_20250305` | Anthropic | refused |
+//! | `documents`, `citation_options` | Cohere | refused |
+//! | `prompt_cache_key`, `prompt_cache_retention` | OpenAI (Responses API) | dropped: cache hints |
+//! | `safety_mode` | Cohere | dropped: selects its safety preamble |
 //!
-//! What the provider finds or runs is in the answer's text alone.
+//! The results of server-side tools reach the client only through the response text.
 
 use std::collections::BTreeMap;
 
@@ -26,13 +26,13 @@ use crate::edit::Draft;
 use crate::error::Untranslatable;
 use crate::wire::Wire;
 
-/// Fields of Google's, and whether an answer would be another one without.
+/// Google's fields in camel and snake case, and whether dropping each would change the response.
 const GOOGLES: [(&str, &str, bool); 3] = [
     ("safetySettings", "safety_settings", false),
     ("labels", "labels", false),
     ("cachedContent", "cached_content", true),
 ];
-/// The same of those who have one spelling.
+/// Other vendors' fields, and whether dropping each would change the response.
 const OTHERS: [(Vendor, &str, bool); 7] = [
     (Vendor::OpenAi, "prompt_cache_key", false),
     (Vendor::OpenAi, "prompt_cache_retention", false),
@@ -43,7 +43,7 @@ const OTHERS: [(Vendor, &str, bool); 7] = [
     (Vendor::Cohere, "safety_mode", false),
 ];
 
-/// Tools that run at Google, by the types that clients give them.
+/// Google's server-side tools: the type that clients send, and Google's key.
 const TOOLS: [(&str, &str); 5] = [
     ("google_search", "googleSearch"),
     ("enterprise_search", "enterpriseWebSearch"),
@@ -52,7 +52,7 @@ const TOOLS: [(&str, &str); 5] = [
     ("code_execution", "codeExecution"),
 ];
 
-/// Takes them out of a request's fields.
+/// Consumes the vendor extensions among a request's fields.
 pub(super) fn take(fields: &mut Fields<'_>) -> Result<Vec<Own>, Untranslatable> {
     let mut own = Vec::new();
     googles(fields, &mut own)?;
@@ -89,7 +89,7 @@ fn googles(fields: &mut Fields<'_>, own: &mut Vec<Own>) -> Result<(), Untranslat
     Ok(())
 }
 
-/// A tool that runs at a provider, or that its models alone know. None: it is no such tool.
+/// Decodes a server-side or vendor-specific tool. Returns `None` for any other tool.
 pub(super) fn tool(kind: Option<&str>, fields: &mut Fields<'_>) -> Result<Option<Own>, Untranslatable> {
     let place = fields.place();
     if let Some(kind) = kind.filter(|kind| is_dated(kind)) {
@@ -110,7 +110,7 @@ pub(super) fn tool(kind: Option<&str>, fields: &mut Fields<'_>) -> Result<Option
     Ok(None)
 }
 
-/// `web_search_20250305` and its like: Anthropic's types of tools end with the day on which they were made.
+/// Whether the type ends with a release date, as Anthropic's tool types do: `web_search_20250305`.
 fn is_dated(kind: &str) -> bool {
     kind.rsplit_once('_').is_some_and(|(name, day)| {
         let is_plain = |byte: u8| byte.is_ascii_lowercase() || byte == b'_';
@@ -118,7 +118,7 @@ fn is_dated(kind: &str) -> bool {
     })
 }
 
-/// What of it this API has. The rest is dropped, or the request refused.
+/// Returns the extensions that `wire` supports. Any other extension is dropped, or refused if it affects the response.
 pub(crate) fn known(own: &[Own], wire: Wire) -> Result<Vec<&Own>, Untranslatable> {
     let vendors = [
         (Wire::GenerateContent, Vendor::Google),
@@ -127,19 +127,19 @@ pub(crate) fn known(own: &[Own], wire: Wire) -> Result<Vec<&Own>, Untranslatable
         (Wire::Responses, Vendor::OpenAi),
     ];
     let (known, foreign): (Vec<_>, Vec<_>) =
-        own.iter().partition(|own| vendors.contains(&(wire, own.vendor)));
-    match foreign.iter().find(|own| own.is_needed) {
+        own.iter().partition(|entry| vendors.contains(&(wire, entry.vendor)));
+    match foreign.iter().find(|entry| entry.is_needed) {
         None => Ok(known),
         Some(Own { vendor, place, .. }) => {
             let whose = vendor.name();
             let message =
-                format!("`{place}` cannot be translated for this model: only {whose}'s API has it.");
+                format!("`{place}` cannot be translated for this model: only {whose}'s API supports it.");
             Err(Untranslatable::at(place.to_string(), message))
         }
     }
 }
 
-/// Puts it into the request that was written for its provider. The client's own word goes before what was translated.
+/// Adds extensions to an encoded request. They override translated values.
 pub(crate) fn put(body: Vec<u8>, own: &[&Own]) -> Bytes {
     let mut draft = Draft::read(Bytes::from(body));
     for Own { kind, value, .. } in own {

@@ -34,11 +34,11 @@ fn check(client: &Codec, upstream: &Codec, sound: &str, rows: &[(&str, &str, &st
 fn a_chat_client_and_an_anthropic_upstream() {
     check(&openai_chat::CODEC, &anthropic_messages::CODEC, r#""model":"m","messages":[]"#, &[
         // member                                                path                 reason
-        (r#""n":2"#,                                             "n",                 "one answer"),
+        (r#""n":2"#,                                             "n",                 "one choice"),
         (r#""n":1"#,                                             "-",                 ""),           // what is so anyway
         (r#""logprobs":true"#,                                   "logprobs",          "log prob"),
         (r#""top_logprobs":3"#,                                  "-",                 ""),           // says nothing alone
-        (r#""logit_bias":{"50256":-100}"#,                       "logit_bias",        "biased"),
+        (r#""logit_bias":{"50256":-100}"#,                       "logit_bias",        "logit bias"),
         (r#""frequency_penalty":0.5,"presence_penalty":-0.5"#,   "-",                 ""),           // Anthropic's own chat endpoint ignores them
         (r#""frequency_penalty":"x""#,                           "frequency_penalty", "expected f64"),
         (r#""temperature":1.2"#,                                 "-",                 ""),           // capped
@@ -72,7 +72,7 @@ fn a_chat_clients_messages() {
         (r#""messages":[{"role":"user","content":7}]"#,                                         "messages[0].content", "expected a string"),
         (r#""messages":[{"role":"function","name":"f","content":"x"}]"#,                        "messages[0].role", "function"),
         (r#""messages":[{"content":"x"}]"#,                                                     "messages[0].role", "missing"),
-        (r#""messages":[{"role":"user","content":"a"},{"role":"user","content":[{"type":"text","text":"x"},{"type":"input_audio","input_audio":{"data":"AA==","format":"wav"}}]}]"#, "messages[1].content[1]", "sound"),
+        (r#""messages":[{"role":"user","content":"a"},{"role":"user","content":[{"type":"text","text":"x"},{"type":"input_audio","input_audio":{"data":"AA==","format":"wav"}}]}]"#, "messages[1].content[1]", "audio input"),
         (r#""messages":[{"role":"user","content":[{"type":"input_audio","input_audio":{"data":"AA==","format":"flac"}}]}]"#, "messages[0].content[0].input_audio.format", "wav or mp3"),
         (r#""messages":[{"role":"user","content":[{"type":"video","video":{}}]}]"#,             "messages[0].content[0].type", "video"),
         (r#""messages":[{"role":"user","content":[{"type":"file","file":{"file_id":"f1"}}]}]"#, "messages[0].content[0].file.file_id", "file_data"),
@@ -95,7 +95,7 @@ fn a_messages_client_and_a_chat_upstream() {
         (r#""top_k":5"#,                                                "-",                  ""),               // a hint
         (r#""container":"c1""#,                                         "container",          "no such field"),
         (r#""mcp_servers":[]"#,                                         "-",                  ""),               // nothing
-        (r#""mcp_servers":[{"type":"url","url":"https://x"}]"#,         "mcp_servers",        "Anthropic only"),
+        (r#""mcp_servers":[{"type":"url","url":"https://x"}]"#,         "mcp_servers",        "only Anthropic"),
         (r#""inference_geo":"eu""#,                                     "inference_geo",      "no such field"),  // a promise about where
         (r#""speed":"fast""#,                                           "speed",              "standard"),
         (r#""speed":"standard""#,                                       "-",                  ""),
@@ -121,7 +121,7 @@ fn a_messages_clients_blocks() {
         // block                                                                                        path below messages[0].content[0]   reason
         (r#"{"type":"document","source":{"type":"url","url":"https://x/y.pdf"}}"#,                      "",                "by URL"),
         (r#"{"type":"document","source":{"type":"file","file_id":"f"}}"#,                               ".source.type",    "file"),
-        (r#"{"type":"document","citations":{"enabled":true},"source":{"type":"text","data":"x"}}"#,     ".citations.enabled", "cite"),
+        (r#"{"type":"document","citations":{"enabled":true},"source":{"type":"text","data":"x"}}"#,     ".citations.enabled", "citations are not supported"),
         (r#"{"type":"document","context":"c","source":{"type":"text","data":"x"}}"#,                    ".context",        "context"),
         (r#"{"type":"image","source":{"type":"file","file_id":"f"}}"#,                                  ".source.type",    "file"),
         (r#"{"type":"search_result","source":"s","title":"t","content":[]}"#,                           ".type",           "search_result"),
@@ -144,15 +144,15 @@ fn a_messages_clients_blocks() {
 #[rustfmt::skip]
 fn clients_and_a_gemini_upstream() {
     check(&openai_chat::CODEC, &gemini::CODEC, r#""model":"m""#, &[
-        (r#""messages":[{"role":"tool","tool_call_id":"x","content":"1"}]"#,                    "messages[0]", "no message calls"),
-        (r#""messages":[{"role":"user","content":[{"type":"image_url","image_url":{"url":"https://x/picture"}}]}]"#, "messages[0].content[0]", "send its data"),
-        (r#""messages":[{"role":"user","content":[{"type":"image_url","image_url":{"url":"https://x/a.pdf"}}]}]"#, "messages[0].content[0]", "send its data"),
+        (r#""messages":[{"role":"tool","tool_call_id":"x","content":"1"}]"#,                    "messages[0]", "no message contains the tool call"),
+        (r#""messages":[{"role":"user","content":[{"type":"image_url","image_url":{"url":"https://x/picture"}}]}]"#, "messages[0].content[0]", "send the data"),
+        (r#""messages":[{"role":"user","content":[{"type":"image_url","image_url":{"url":"https://x/a.pdf"}}]}]"#, "messages[0].content[0]", "send the data"),
         (r#""messages":[{"role":"system","content":[{"type":"image_url","image_url":{"url":"https://x/y.png"}}]}]"#, "messages[0].content[0]", "text only"),
         (r#""messages":[],"parallel_tool_calls":false,"service_tier":"default","user":"u""#,   "-", ""),  // as Google's own chat endpoint does
     ]);
     check(&anthropic_messages::CODEC, &gemini::CODEC, r#""model":"m","max_tokens":9"#, &[
-        (r#""messages":[{"role":"user","content":[{"type":"document","source":{"type":"url","url":"https://x/y"}}]}]"#, "messages[0].content[0]", "send its data"),
-        (r#""messages":[{"role":"user","content":[{"type":"tool_result","tool_use_id":"x"}]}]"#, "messages[0].content[0]", "no message calls"),
+        (r#""messages":[{"role":"user","content":[{"type":"document","source":{"type":"url","url":"https://x/y"}}]}]"#, "messages[0].content[0]", "send the data"),
+        (r#""messages":[{"role":"user","content":[{"type":"tool_result","tool_use_id":"x"}]}]"#, "messages[0].content[0]", "no message contains the tool call"),
     ]);
 }
 
@@ -164,16 +164,16 @@ fn a_gemini_client() {
         (r#""cachedContent":"projects/p/cachedContents/c""#,                            "cachedContent",                         "Google"),
         (r#""safety_settings":[],"labels":{},"model":"models/m""#,                      "-",                                     ""),
         (r#""tools":[{"googleSearch":{}}]"#,                                            "tools[0].googleSearch",                 "no such field"),
-        (r#""tools":[{"function_declarations":[{"name":"f","behavior":"NON_BLOCKING"}]}]"#, "tools[0].function_declarations[0].behavior", "waited for"),
-        (r#""toolConfig":{"functionCallingConfig":{"allowedFunctionNames":["f","g"]}}"#, "toolConfig.functionCallingConfig.allowedFunctionNames", "the modes"),
+        (r#""tools":[{"function_declarations":[{"name":"f","behavior":"NON_BLOCKING"}]}]"#, "tools[0].function_declarations[0].behavior", "only blocking"),
+        (r#""toolConfig":{"functionCallingConfig":{"allowedFunctionNames":["f","g"]}}"#, "toolConfig.functionCallingConfig.allowedFunctionNames", "ANY or VALIDATED"),
         (r#""toolConfig":{"functionCallingConfig":{"mode":"SOMETIMES"}}"#,              "toolConfig.functionCallingConfig.mode", "SOMETIMES"),
         (r#""toolConfig":{"retrievalConfig":{}}"#,                                      "toolConfig.retrievalConfig",            "no such field"),
-        (r#""generationConfig":{"candidateCount":2}"#,                                  "generationConfig.candidateCount",       "one answer"),
+        (r#""generationConfig":{"candidateCount":2}"#,                                  "generationConfig.candidateCount",       "one candidate"),
         (r#""generationConfig":{"candidateCount":1,"responseModalities":["TEXT"]}"#,    "-",                                     ""),
         (r#""generationConfig":{"responseModalities":["IMAGE"]}"#,                      "generationConfig.responseModalities",   "only text"),
         (r#""generation_config":{"response_logprobs":true}"#,                           "-",                                     ""),
         (r#""generationConfig":{"speechConfig":{}}"#,                                   "generationConfig.speechConfig",         "no such field"),
-        (r#""generationConfig":{"topK":1.5}"#,                                          "generationConfig.topK",                 "whole number"),
+        (r#""generationConfig":{"topK":1.5}"#,                                          "generationConfig.topK",                 "non-negative integer"),
         (r#""generationConfig":{"responseMimeType":"text/x.enum","responseSchema":{}}"#, "generationConfig.responseMimeType",    "text/x.enum"),
         (r#""generationConfig":{"responseSchema":{}}"#,                                 "generationConfig.responseMimeType",     "application/json"),
         (r#""generationConfig":{"thinkingConfig":{"thinkingLevel":"SOME"}}"#,           "generationConfig.thinkingConfig.thinkingLevel", "SOME"),
@@ -187,7 +187,7 @@ fn a_gemini_client() {
         (r#"{"executableCode":{"code":"x"}}"#,                                          ".executableCode",            "no such field"),
         (r#"{"text":"x","videoMetadata":{}}"#,                                          ".videoMetadata",             "no such field"),
         (r#"{"functionCall":{"name":"f","args":[1]}}"#,                                 ".functionCall.args",         "JSON object"),
-        (r#"{"functionResponse":{"name":"f","response":{}}}"#,                          ".functionResponse.name",     "no call"),
+        (r#"{"functionResponse":{"name":"f","response":{}}}"#,                          ".functionResponse.name",     "no unanswered call"),
         (r#"{"functionResponse":{"id":"i","name":"f","parts":[{"fileData":{}}]}}"#,     ".functionResponse.parts[0].fileData.fileUri", "missing"),
         (r#"{"functionResponse":{"id":"i","name":"f","parts":[{"text":"x"}]}}"#,        ".functionResponse.parts[0].inlineData", "data only"),
     ];
@@ -294,16 +294,16 @@ fn a_responses_client() {
         (r#""include":["reasoning.encrypted_content","web_search_call.action.sources"]"#, "-",             ""),
         (r#""service_tier":"flex""#,                                            "service_tier",            "flex"),
         (r#""reasoning":{"effort":"huge"}"#,                                    "reasoning.effort",        "huge"),
-        (r#""reasoning":{"mode":"pro"}"#,                                       "reasoning.mode",          "no such mode"),
+        (r#""reasoning":{"mode":"pro"}"#,                                       "reasoning.mode",          "standard reasoning mode"),
         (r#""text":{"format":{"type":"grammar"}}"#,                             "text.format.type",        "grammar"),
         (r#""tools":[{"type":"web_search"}]"#,                                  "tools[0].type",           "web_search"),
         (r#""tools":[{"type":"web_search","external_web_access":false},{"type":"tool_search"}]"#, "-",     ""), // as Codex sends it
         (r#""tools":[{"type":"function","name":"f"},{"type":"code_interpreter","container":{}}]"#, "tools[1].type", "code_interpreter"),
         (r#""tools":[{"type":"namespace","name":"n","tools":[{"type":"mcp"}]}]"#, "tools[0].tools[0].type", "mcp"),
-        (r#""tools":[{"type":"function","name":"f","allowed_callers":["programmatic"]}]"#, "tools[0].allowed_callers", "only caller"),
+        (r#""tools":[{"type":"function","name":"f","allowed_callers":["programmatic"]}]"#, "tools[0].allowed_callers", "only direct"),
         (r#""tools":[{"type":"function","name":"n__f"},{"type":"namespace","name":"n","tools":[{"type":"function","name":"f"}]}]"#, "tools[1].tools[0].name", "another tool"),
         (r#""tool_choice":{"type":"web_search"}"#,                              "tool_choice.type",        "web_search"),
-        (r#""input":[{"type":"item_reference","id":"msg_1"}]"#,                 "input[0].type",           "nothing is stored"),
+        (r#""input":[{"type":"item_reference","id":"msg_1"}]"#,                 "input[0].type",           "does not store"),
         (r#""input":[{"type":"computer_call","id":"c"}]"#,                      "input[0].type",           "computer_call"),
         (r#""input":[{"role":"robot","content":"x"}]"#,                         "input[0].role",           "robot"),
         (r#""input":[{"role":"user","content":[{"type":"input_audio"}]}]"#,     "input[0].content[0].type", "input_audio"),
@@ -320,7 +320,7 @@ fn a_cohere_client() {
     check(&cohere_chat::CODEC, &anthropic_messages::CODEC, r#""model":"m""#, &[
         // member                                                               path                       reason
         (r#""safety_mode":"STRICT","priority":1,"citation_options":{"mode":"OFF"}"#, "-",                  ""), // about Cohere's own prompts
-        (r#""citation_options":{"mode":"FAST"}"#,                               "citation_options.mode",   "cite"),
+        (r#""citation_options":{"mode":"FAST"}"#,                               "citation_options.mode",   "only Cohere models"),
         (r#""connectors":[{"id":"web-search"}]"#,                               "connectors",              "no such field"),
         (r#""tool_choice":"auto""#,                                             "tool_choice",             "REQUIRED or NONE"),
         (r#""tools":[{"type":"function"}]"#,                                    "tools[0].function",       "missing"),
@@ -345,7 +345,7 @@ fn a_cohere_upstream() {
         (r#""logprobs":true,"top_logprobs":2"#,                                 "logprobs",                "chosen tokens"),
         (r#""logprobs":true,"parallel_tool_calls":false,"user":"u","service_tier":"auto""#, "-",           ""), // as Cohere's own chat endpoint
         (r#""messages":[{"role":"user","content":[{"type":"file","file":{"file_data":"data:application/pdf;base64,eA=="}}]}]"#, "messages[0].content[0]", "send the text"),
-        (r#""messages":[{"role":"user","content":[{"type":"input_audio","input_audio":{"data":"AA==","format":"wav"}}]}]"#, "messages[0].content[0]", "sound"),
+        (r#""messages":[{"role":"user","content":[{"type":"input_audio","input_audio":{"data":"AA==","format":"wav"}}]}]"#, "messages[0].content[0]", "audio input"),
         (r#""messages":[{"role":"system","content":[{"type":"image_url","image_url":{"url":"https://x/y.png"}}]}]"#, "messages[0].content[0]", "text only"),
     ]);
 }

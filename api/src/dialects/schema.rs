@@ -1,4 +1,4 @@
-//! What the APIs demand of a JSON schema beyond its meaning.
+//! Adapts and checks JSON schemas for the extra requirements of each API.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -9,10 +9,10 @@ use serde_json::value::RawValue;
 use super::anthropic_messages::NO_PARAMETERS;
 use crate::canonical::{Json, Tool};
 
-/// A schema's members, unread.
+/// A schema's members, unparsed.
 type Members<'a> = BTreeMap<String, &'a RawValue>;
 
-/// Anthropic refuses a tool's schema that does not say that it is of an object.
+/// Adds `"type": "object"` if the type is missing. Anthropic rejects a tool schema without it.
 pub(super) fn with_type(schema: &Json) -> Cow<'_, Json> {
     match members(schema.0.get()) {
         Some(members) if !members.contains_key("type") => Cow::Owned(begin(schema, r#""type":"object""#)),
@@ -20,13 +20,13 @@ pub(super) fn with_type(schema: &Json) -> Cow<'_, Json> {
     }
 }
 
-/// The same for APIs that want each tool to have one.
+/// A tool's typed schema, or an empty one, for APIs that require a schema.
 pub(super) fn of_tool(tool: &Tool) -> Cow<'_, Json> {
-    let nothing = || RawValue::from_string(NO_PARAMETERS.to_owned()).expect("the constant is JSON");
+    let nothing = || RawValue::from_string(NO_PARAMETERS.to_owned()).expect("NO_PARAMETERS is valid JSON");
     tool.schema.as_ref().map_or_else(|| Cow::Owned(Json(nothing())), with_type)
 }
 
-/// OpenAI refuses a tool's schema of an object that names no properties.
+/// Adds empty `properties` to an object schema that has none. OpenAI rejects a tool schema without them.
 pub(super) fn with_properties(schema: &Json) -> Cow<'_, Json> {
     match members(schema.0.get()) {
         Some(members) if is_object(&members) && !members.contains_key("properties") => {
@@ -36,8 +36,8 @@ pub(super) fn with_properties(schema: &Json) -> Cow<'_, Json> {
     }
 }
 
-/// OpenAI's condition for a strict schema: it is an object's, and every object in it requires all its properties and
-/// forbids others.
+/// Whether the schema meets OpenAI's rule for strict mode: the root is an object, and every object requires all its
+/// properties and forbids others.
 pub(crate) fn is_closed(schema: &Json) -> bool {
     let Ok(schema) = serde_json::from_str::<Value>(schema.0.get()) else {
         return false;
@@ -56,7 +56,7 @@ fn all_closed(schema: &Value) -> bool {
     }
 }
 
-/// What stands below a keyword: schemas by name, values that are no schemas, or a schema or a list of them.
+/// Checks the value of a keyword, which is a map of schemas, a literal, or one or more schemas.
 fn below_closed(keyword: &str, value: &Value) -> bool {
     match (keyword, value) {
         ("properties" | "$defs" | "definitions", Value::Object(named)) => named.values().all(all_closed),
@@ -81,17 +81,17 @@ fn is_object(members: &Members<'_>) -> bool {
     members.get("type").is_some_and(|kind| kind.get() == r#""object""#)
 }
 
-/// None if the schema is no object: then it is the upstream's to judge.
+/// Returns `None` if the schema is not an object, which is left for the upstream to validate.
 fn members(json: &str) -> Option<Members<'_>> {
     serde_json::from_str(json).ok()
 }
 
-/// The object `schema` with one member more.
+/// Inserts `member` at the start of the object `schema`.
 fn begin(schema: &Json, member: &str) -> Json {
     let rest = schema.0.get().trim_start_matches('{').trim_start();
     let comma = if rest == "}" { "" } else { "," };
     let text = format!("{{{member}{comma}{rest}");
-    Json(RawValue::from_string(text).expect("a member put before an object's others is JSON"))
+    Json(RawValue::from_string(text).expect("prepending a member keeps the object valid JSON"))
 }
 
 #[cfg(test)]

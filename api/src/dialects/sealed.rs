@@ -1,34 +1,35 @@
-//! Signatures of thinking, told apart by who signed: a conversation may go from one vendor's model to another's, and each
-//! refuses what it has not signed itself.
+//! Tags thinking signatures with their vendor. A conversation can move between vendors, and each vendor rejects the
+//! signatures of the others.
 //!
-//! | who signed | in the canonical model, and so with chat and messages clients |
+//! | vendor | form in the canonical model, and for chat and Messages clients |
 //! | --- | --- |
-//! | Anthropic | as it is |
-//! | Google | `google:` and the signature |
-//! | OpenAI | `openai:`, the id of the reasoning, `:`, and its encrypted content |
+//! | Anthropic | unchanged |
+//! | Google | `google:<signature>` |
+//! | OpenAI | `openai:<reasoning ID>:<encrypted content>` |
 //!
-//! No signature of any vendor has a colon: all are base64. APIs that have one field for their own vendor's bytes are given
-//! what others signed in base64, behind a mark of ours.
+//! All vendors' signatures are base64, so they never contain a colon. Where an API has only a field for its own
+//! vendor's bytes, other signatures are wrapped in an envelope: a `tollgate:` prefix and the signature, encoded as
+//! base64.
 
 use base64::Engine;
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE};
 
-/// What a signature begins with, once decoded.
+/// The prefix of a wrapped signature, before base64 encoding.
 const SIGNATURE: &str = "tollgate:signature:";
-/// And data of thinking that its vendor shows to nobody.
+/// The prefix of wrapped redacted thinking.
 const REDACTED: &str = "tollgate:redacted:";
 
-/// What a vendor's field held, if it was not the vendor's own.
+/// The decoded contents of a signature field.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Sealed {
     Signature(String),
-    /// Not a signature, but a whole block of thinking in itself.
+    /// A complete block of redacted thinking instead of a signature.
     Redacted(String),
 }
 
-/// None: the vendor wrote it.
+/// Unwraps an envelope. Returns `None` if the value is the vendor's own signature.
 pub(super) fn open(written: &str) -> Option<Sealed> {
-    // SDKs write bytes in either alphabet, whatever they read.
+    // SDKs can re-encode the bytes in either base64 alphabet.
     let bytes = BASE64_STANDARD.decode(written).or_else(|_| BASE64_URL_SAFE.decode(written)).ok()?;
     let text = String::from_utf8(bytes).ok()?;
     let signature = text.strip_prefix(SIGNATURE).map(|signature| Sealed::Signature(signature.to_owned()));
@@ -43,7 +44,7 @@ pub(super) fn redacted(data: &str) -> String {
     BASE64_STANDARD.encode(format!("{REDACTED}{data}"))
 }
 
-/// False for what Anthropic's models have not signed, and refuse.
+/// Whether the signature has no vendor prefix. Anthropic rejects all others.
 pub(super) fn is_anthropics(signature: &str) -> bool {
     !signature.contains(':')
 }

@@ -1,4 +1,5 @@
-//! Thinking in Anthropic's words, which clients and imitators of other dialects use too: the wish, and what was thought.
+//! Decodes thinking settings and thinking blocks in Anthropic's format, which clients and servers of other dialects
+//! also use.
 
 use std::borrow::Cow;
 
@@ -6,16 +7,16 @@ use super::fields::Fields;
 use crate::canonical::{Content, Part, Reasoning, ReasoningMode};
 use crate::error::Untranslatable;
 
-/// `thinking` of a request.
+/// Decodes a request's `thinking` field.
 pub(super) fn wish(mut fields: Fields<'_>) -> Result<Reasoning, Untranslatable> {
     let kind: Cow<'_, str> = fields.required("type")?;
     let mode = match &*kind {
         "disabled" => ReasoningMode::Off,
-        // The second thinks between calls of tools alone, which others have no word for.
+        // `between_tools` thinks only between tool calls, which other APIs cannot express.
         "adaptive" | "between_tools" => ReasoningMode::Adaptive,
         "enabled" => ReasoningMode::Budget(fields.required("budget_tokens")?),
         _ => {
-            return Err(fields.refuse("type", &format!("thinking of type `{kind}` cannot be carried.")));
+            return Err(fields.refuse("type", &format!("thinking of type `{kind}` is not supported.")));
         }
     };
     let display = fields.optional("display")?;
@@ -23,7 +24,7 @@ pub(super) fn wish(mut fields: Fields<'_>) -> Result<Reasoning, Untranslatable> 
     Ok(Reasoning { mode: Some(mode), effort: None, display })
 }
 
-/// A block of this type. None: it is no thinking.
+/// Decodes a block of type `kind`. Returns `None` if it is not a thinking block.
 pub(super) fn content(kind: &str, fields: &mut Fields<'_>) -> Result<Option<Content>, Untranslatable> {
     let content = match kind {
         "thinking" => {
@@ -39,11 +40,11 @@ pub(super) fn content(kind: &str, fields: &mut Fields<'_>) -> Result<Option<Cont
     Ok(Some(content))
 }
 
-/// One element of a chat message's `thinking_blocks`. A stream numbers them.
+/// Decodes one element of a chat message's `thinking_blocks`. Elements from a stream have an `index`.
 pub(super) fn block(mut fields: Fields<'_>) -> Result<Part, Untranslatable> {
     let kind: Cow<'_, str> = fields.required("type")?;
     let Some(content) = content(&kind, &mut fields)? else {
-        return Err(fields.refuse("type", &format!("`{kind}` is not a kind of thinking.")));
+        return Err(fields.refuse("type", &format!("`{kind}` is not a thinking block type.")));
     };
     let part = Part { content, cache: fields.json("cache_control")?, place: fields.place() };
     fields.ignore(&["index"]);

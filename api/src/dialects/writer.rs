@@ -1,5 +1,5 @@
-//! Bodies and events as JSON: as `serde_json` writes them, but in long texts, which are most of a body, what must be escaped is
-//! searched for in many bytes at once.
+//! Serializes bodies and events as JSON. The output matches `serde_json`, but long strings, which make up most of a
+//! body, are scanned for escapes many bytes at a time.
 
 use std::borrow::Cow;
 use std::io::{self, Write};
@@ -7,10 +7,10 @@ use std::io::{self, Write};
 use serde::{Serialize, Serializer};
 use serde_json::ser::{CharEscape, Formatter};
 
-/// Most requests are no longer: they are written without moving.
+/// Most requests fit in this size, which avoids reallocation.
 const ROOM: usize = 8 * 1024;
 
-/// A body as JSON.
+/// Serializes a body as JSON.
 pub(crate) fn written(body: &impl Serialize) -> Vec<u8> {
     let mut text = Vec::with_capacity(ROOM);
     write(body, &mut text);
@@ -20,10 +20,10 @@ pub(crate) fn written(body: &impl Serialize) -> Vec<u8> {
 /// Appends the JSON of `value`.
 pub(super) fn write(value: &impl Serialize, out: &mut Vec<u8>) {
     let mut serializer = serde_json::Serializer::with_formatter(out, LongTexts);
-    value.serialize(&mut serializer).expect("structs of strings, numbers and raw JSON serialise");
+    value.serialize(&mut serializer).expect("structs of strings, numbers and raw JSON always serialize");
 }
 
-/// Appends a server-sent event that has a name.
+/// Appends a named server-sent event.
 pub(super) fn write_event(name: &str, data: &impl Serialize, out: &mut Vec<u8>) {
     out.extend_from_slice(b"event: ");
     out.extend_from_slice(name.as_bytes());
@@ -32,13 +32,14 @@ pub(super) fn write_event(name: &str, data: &impl Serialize, out: &mut Vec<u8>) 
     out.extend_from_slice(b"\n\n");
 }
 
-/// For fields that may be long texts: `#[serde(serialize_with = "long")]`. Only [`write`] writes them as texts.
+/// The fast path for a field that can be a long string: `#[serde(serialize_with = "long")]`. The field is passed as
+/// bytes, and only [`write`] outputs it as a string.
 pub(super) fn long<S: Serializer>(text: &impl AsRef<str>, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.serialize_bytes(text.as_ref().as_bytes())
 }
 
-/// The same for fields that are left out where there is no text.
-#[expect(clippy::ref_option, reason = "serde hands over the field")]
+/// Like [`long`], for optional fields.
+#[expect(clippy::ref_option, reason = "serde passes a reference to the field")]
 pub(super) fn long_if_any<S: Serializer>(
     text: &Option<Cow<'_, str>>,
     serializer: S,
@@ -49,10 +50,10 @@ pub(super) fn long_if_any<S: Serializer>(
     }
 }
 
-/// Writes bytes as the text that they are.
+/// Formats byte arrays as JSON strings.
 struct LongTexts;
 
-/// So many bytes are looked at together.
+/// The number of bytes that are scanned together.
 const CHUNK: usize = 32;
 
 impl Formatter for LongTexts {
@@ -62,7 +63,7 @@ impl Formatter for LongTexts {
         let (chunks, rest) = text.as_chunks::<CHUNK>();
         let chunks = chunks.iter().map(<[u8; CHUNK]>::as_slice).chain([rest]);
         for (start, chunk) in (0..).step_by(CHUNK).zip(chunks) {
-            // Without a way out on the first, which lets the processor compare them all at once.
+            // No early exit, so that the compiler can vectorize the comparison.
             if !chunk.iter().fold(false, |found, byte| found | must_be_escaped(*byte)) {
                 continue;
             }

@@ -1,20 +1,21 @@
-//! How much a request may think and write, in the terms of the model that is asked.
+//! Computes `max_tokens` and the thinking settings that the target model accepts.
 //!
-//! Up to Claude 4.5 thinking has a budget in tokens (`enabled`), which counts towards `max_tokens`, is at least 1,024 and
-//! must stay below `max_tokens`. From Claude 4.6 on the model decides (`adaptive`) and is told an effort; 4.7 and later
-//! refuse budgets. The model's name is the only thing that tells which, and a wish in the words of the one is said to the
-//! other in its own.
+//! Up to Claude 4.5, thinking has a token budget (`enabled`). The budget counts towards `max_tokens`, is at least 1,024
+//! and must be less than `max_tokens`. From Claude 4.6, the model decides how much to think (`adaptive`), guided by an
+//! effort level; 4.7 and later reject budgets. Only the model name shows which form applies. A request in the other
+//! form is converted.
 
 use super::models::{self, Thinking};
 use crate::canonical::{Effort, Reasoning, ReasoningMode};
 
-/// Anthropic requires a bound and OpenAI does not: enough for a long answer, and every Claude model allows it.
+/// Anthropic requires `max_tokens` but OpenAI does not. This value fits a long response, and every Claude model allows
+/// it.
 const DEFAULT_MAX_TOKENS: u64 = 4096;
 
-/// Anthropic refuses smaller thinking budgets.
+/// Anthropic rejects smaller thinking budgets.
 const MIN_THINKING_TOKENS: u64 = 1024;
 
-/// `max_tokens` and the thinking that fits under it.
+/// `max_tokens` and the thinking settings that fit within it.
 #[derive(Debug, PartialEq, Eq)]
 pub(in crate::dialects) struct Budget {
     pub(in crate::dialects) max_tokens: u64,
@@ -24,7 +25,7 @@ pub(in crate::dialects) struct Budget {
 }
 
 impl Budget {
-    /// True while the model thinks, which forbids most sampling parameters.
+    /// Whether thinking is enabled. Most sampling parameters are then forbidden.
     pub(super) fn thinks(&self) -> bool {
         match self.mode {
             Some(ReasoningMode::Budget(_) | ReasoningMode::Adaptive) => true,
@@ -33,18 +34,18 @@ impl Budget {
     }
 }
 
-/// What was asked, beside the thinking.
+/// The target model and the limits on its output tokens.
 #[derive(Clone, Copy)]
 pub(in crate::dialects) struct Bounds<'a> {
     pub(in crate::dialects) model: &'a str,
-    /// The client's bound.
+    /// The client's limit.
     pub(in crate::dialects) max_output: Option<u64>,
-    /// The gateway's bound.
+    /// The gateway's limit.
     pub(in crate::dialects) cap: Option<u64>,
 }
 
-/// Fits the wish to think under the bound on output. A wish that cannot fit is left out: thinking within less than
-/// Anthropic's minimum is refused there, while effort is a hint.
+/// Fits the requested thinking within the output limit. Thinking is omitted if it does not fit: Anthropic rejects a
+/// budget below its minimum, and effort is only a hint.
 pub(in crate::dialects) fn fit(reasoning: &Reasoning, bounds: Bounds<'_>) -> Budget {
     let bound = match (bounds.max_output, bounds.cap) {
         (Some(own), Some(cap)) => Some(own.min(cap)),
@@ -56,13 +57,13 @@ pub(in crate::dialects) fn fit(reasoning: &Reasoning, bounds: Bounds<'_>) -> Bud
     let effort = effort.map(|effort| models::effort(bounds.model, effort));
     match (mode, effort) {
         (Some(ReasoningMode::Budget(tokens)), effort) => {
-            // Only what does not fit is cut: the client chose the number.
+            // The client chose this budget, so reduce it only as much as needed.
             let most = bound.map_or(tokens, |bound| bound.saturating_sub(1));
             budgeted(tokens, most, bound, effort)
         }
         (None, Some(effort)) if thinking == Thinking::Budget => {
             let tokens = budget_of_effort(effort);
-            // The answer needs room too: thinking takes at most half of what there is.
+            // Thinking gets at most half of the limit, to leave tokens for the response.
             let most = bound
                 .map_or(tokens, |bound| (bound / 2).max(MIN_THINKING_TOKENS.min(bound.saturating_sub(1))));
             budgeted(tokens, most, bound, None)
@@ -78,14 +79,14 @@ pub(in crate::dialects) fn fit(reasoning: &Reasoning, bounds: Bounds<'_>) -> Bud
                 Some(_) => false,
                 None => models::thinks_unasked(bounds.model),
             };
-            // Thoughts count, too.
+            // Thinking tokens count towards `max_tokens`.
             let thoughts = if thinks { budget_of_effort(effort.unwrap_or(Effort::High)) } else { 0 };
             Budget { max_tokens: bound.unwrap_or(DEFAULT_MAX_TOKENS + thoughts), mode, effort }
         }
     }
 }
 
-/// A mode that the model refuses, as the effort that comes nearest.
+/// Converts a thinking mode that the model rejects to the closest effort.
 fn in_words_of(thinking: Thinking, reasoning: &Reasoning) -> (Option<ReasoningMode>, Option<Effort>) {
     let Reasoning { mode, effort, display: _ } = *reasoning;
     match (thinking, mode) {
@@ -94,7 +95,7 @@ fn in_words_of(thinking: Thinking, reasoning: &Reasoning) -> (Option<ReasoningMo
             (None, effort.or(Some(Effort::of_budget(tokens))))
         }
         (Thinking::Always, Some(ReasoningMode::Off)) => (None, Some(Effort::Low)),
-        // More effort than that is refused from those who would have to think for it.
+        // With thinking disabled, the model rejects an effort above `high`.
         (Thinking::Adaptive, Some(ReasoningMode::Off)) => {
             (mode, effort.map(|effort| if effort.is_above_high() { Effort::High } else { effort }))
         }
@@ -113,8 +114,8 @@ fn budgeted(wanted: u64, most: u64, bound: Option<u64>, effort: Option<Effort>) 
     }
 }
 
-/// The token budget that an effort stands for: doubling steps from Anthropic's minimum to what one answer of
-/// every thinking model can hold.
+/// The token budget for an effort. It grows from Anthropic's minimum to a size that fits in one response of every
+/// thinking model.
 pub(in crate::dialects) const fn budget_of_effort(effort: Effort) -> u64 {
     match effort {
         Effort::None => 0,
@@ -126,7 +127,7 @@ pub(in crate::dialects) const fn budget_of_effort(effort: Effort) -> u64 {
     }
 }
 
-/// `output_config.effort` has no word below `low`.
+/// The value of `output_config.effort`, which has no level below `low`.
 pub(in crate::dialects) const fn effort_word(effort: Effort) -> &'static str {
     match effort {
         Effort::None | Effort::Minimal => Effort::Low.word(),

@@ -1,4 +1,4 @@
-//! A messages client's turns and content blocks.
+//! Decodes the messages and content blocks of an Anthropic Messages request.
 
 use std::borrow::Cow;
 
@@ -7,7 +7,7 @@ use crate::dialects::fields::{Fields, TextOrParts};
 use crate::dialects::thinking;
 use crate::error::Untranslatable;
 
-/// Fields inside blocks that are echoes of answers (`citations` on text, `caller` on tool calls).
+/// Block fields that clients copy from earlier responses (`citations` on text, `caller` on tool calls).
 const HARMLESS_IN_BLOCK: &[&str] = &["caller", "citations"];
 
 pub(super) fn turn(mut message: Fields<'_>) -> Result<Turn, Untranslatable> {
@@ -23,12 +23,13 @@ pub(super) fn turn(mut message: Fields<'_>) -> Result<Turn, Untranslatable> {
     Ok(Turn { role, parts })
 }
 
-/// Text or blocks; empty text is nothing.
+/// Decodes a string or a list of blocks. An empty string yields no parts.
 pub(super) fn content(fields: &mut Fields<'_>, name: &str) -> Result<Vec<Part>, Untranslatable> {
     parts(fields, name, block)
 }
 
-/// What Anthropic ran for an earlier answer, and what came of it: the answer's text tells, and nobody else can read the rest.
+/// Whether the block is a call or result of a server-side tool. These blocks are dropped: the response text has the
+/// outcome, and other providers cannot read them.
 fn ran_at_anthropic(kind: &str) -> bool {
     matches!(kind, "server_tool_use" | "mcp_tool_use") || kind.ends_with("_tool_result")
 }
@@ -83,23 +84,23 @@ fn block(kind: &str, fields: &mut Fields<'_>) -> Result<Content, Untranslatable>
     }
 }
 
-/// What a tool result may hold too: it never nests, so no body can drive this reader deep.
+/// Decodes a block that is also valid inside a tool result. These blocks never nest, which bounds the recursion depth.
 fn plain_block(kind: &str, fields: &mut Fields<'_>) -> Result<Content, Untranslatable> {
     match kind {
         "text" => Ok(Content::Text(fields.required("text")?)),
         "image" => Ok(Content::Image(image_source(fields)?)),
         "document" => Ok(Content::Document(document(fields)?)),
-        // Claude Code finds tools so. Others are given all of them at once.
+        // Claude Code's tool search returns these blocks. Other providers get all tools up front.
         "tool_reference" => {
             let name: String = fields.required("tool_name")?;
             Ok(Content::Text(format!("`{name}` is ready to be called.")))
         }
-        _ => Err(fields.refuse("type", &format!("blocks of type `{kind}` cannot be carried here."))),
+        _ => Err(fields.refuse("type", &format!("blocks of type `{kind}` are not supported here."))),
     }
 }
 
 fn image_source(block: &mut Fields<'_>) -> Result<Source, Untranslatable> {
-    block.only("transformations", &[], "images cannot be transformed.")?;
+    block.only("transformations", &[], "image transformations are not supported.")?;
     let mut source = required_source(block)?;
     let kind: Cow<'_, str> = source.required("type")?;
     let read = match &*kind {
@@ -111,12 +112,12 @@ fn image_source(block: &mut Fields<'_>) -> Result<Source, Untranslatable> {
     Ok(read)
 }
 
-/// `context` is text for the model beside the document, with no place elsewhere.
+/// Decodes a document. `context` is extra text for the model, and no other API has a field for it.
 fn document(block: &mut Fields<'_>) -> Result<Document, Untranslatable> {
     if let Some(mut citations) = block.object("citations")? {
-        citations.only("enabled", &["false"], "answers cannot cite documents.")?;
+        citations.only("enabled", &["false"], "document citations are not supported.")?;
     }
-    block.only("context", &[r#""""#], "documents cannot carry a context.")?;
+    block.only("context", &[r#""""#], "document context is not supported.")?;
     let title = block.optional("title")?;
     let mut source = required_source(block)?;
     let kind: Cow<'_, str> = source.required("type")?;
@@ -137,7 +138,7 @@ fn required_source<'a>(block: &mut Fields<'a>) -> Result<Fields<'a>, Untranslata
     block.object("source")?.ok_or_else(|| block.refuse("source", "it is missing."))
 }
 
-/// Files by id live in the client's workspace at Anthropic.
+/// The error for an unsupported source. For example, a file ID refers to the client's Anthropic workspace.
 fn other_source(source: &Fields<'_>, kind: &str) -> Untranslatable {
     source.refuse("type", &format!("a source of type `{kind}` cannot be read by another provider."))
 }

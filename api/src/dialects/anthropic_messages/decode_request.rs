@@ -1,4 +1,4 @@
-//! A messages client's request into the canonical model: everything but the messages.
+//! Decodes an Anthropic Messages request into the canonical model. `decode_message` handles the messages.
 
 use std::borrow::Cow;
 
@@ -11,20 +11,20 @@ use crate::dialects::schema;
 use crate::dialects::thinking;
 use crate::error::Untranslatable;
 
-/// Fields that change no answer elsewhere: caching and context housekeeping that only Anthropic's servers do.
+/// Caching and context management that only Anthropic's servers do. Dropping these fields does not change the response.
 const HARMLESS: &[&str] = &["cache_control", "context_management", "diagnostics"];
 
-/// Hints on tools that only Anthropic's servers act on; the tool works the same without them. Tools that the model would be told of
-/// later are given at once.
+/// Tool hints that only Anthropic's servers use. A tool works the same without them. Deferred tools are sent up front.
 const HARMLESS_IN_TOOL: &[&str] = &["defer_loading", "eager_input_streaming", "input_examples"];
 
-/// Anthropic's own search for tools, of which others are given all. Its types end with a day.
+/// The type prefix of Anthropic's tool search; a date follows it. The tool is dropped, because other providers get all
+/// tools up front.
 const TOOL_SEARCH: &str = "tool_search_tool_";
 
 pub(super) fn decode(body: &[u8]) -> Result<Request, Untranslatable> {
     let mut fields = Fields::of_body(body)?;
-    fields.only("speed", &[r#""standard""#], "only the standard speed can be asked for.")?;
-    fields.only("mcp_servers", &["[]"], "servers of tools are asked by Anthropic only.")?;
+    fields.only("speed", &[r#""standard""#], "only the standard speed is supported.")?;
+    fields.only("mcp_servers", &["[]"], "only Anthropic can call MCP servers.")?;
     let (tool_choice, parallel_tool_calls) = tool_choice(&mut fields)?;
     let mut reasoning = fields.object("thinking")?.map_or(Ok(Reasoning::default()), thinking::wish)?;
     let (effort, format) = output_config(&mut fields)?;
@@ -61,7 +61,7 @@ pub(super) fn decode(body: &[u8]) -> Result<Request, Untranslatable> {
     Ok(request)
 }
 
-/// `system` stands before the messages.
+/// Decodes `system`, then the messages.
 fn turns(fields: &mut Fields<'_>) -> Result<Vec<Turn>, Untranslatable> {
     let system = decode_message::content(fields, "system")?;
     let mut turns = Vec::new();
@@ -80,10 +80,10 @@ fn tool(mut fields: Fields<'_>) -> Result<Option<Tool>, Untranslatable> {
         return Ok(None);
     }
     if let Some(kind) = kind.filter(|kind| kind != "custom") {
-        let why = format!("tools of type `{kind}` run at Anthropic or are known to its models only.");
+        let why = format!("tools of type `{kind}` are supported only by Anthropic.");
         return Err(fields.refuse("type", &why));
     }
-    fields.only("allowed_callers", &[r#"["direct"]"#], "tools can be called directly only.")?;
+    fields.only("allowed_callers", &[r#"["direct"]"#], "only direct tool calls are supported.")?;
     let tool = Tool {
         name: fields.required("name")?,
         description: fields.optional("description")?,
@@ -96,7 +96,7 @@ fn tool(mut fields: Fields<'_>) -> Result<Option<Tool>, Untranslatable> {
     Ok(Some(tool))
 }
 
-/// The choice, and whether tools may be called in parallel, which Anthropic says in the same object.
+/// Decodes the tool choice and whether parallel tool calls are allowed. Anthropic puts both in one object.
 pub(in crate::dialects) fn tool_choice(
     fields: &mut Fields<'_>,
 ) -> Result<(Option<ToolChoice>, Option<bool>), Untranslatable> {
@@ -110,13 +110,13 @@ pub(in crate::dialects) fn tool_choice(
         "none" => ToolChoice::None,
         "any" => ToolChoice::Required,
         "tool" => ToolChoice::Named(choice.required("name")?),
-        _ => return Err(choice.refuse("type", &format!("`{kind}` is not a known choice."))),
+        _ => return Err(choice.refuse("type", &format!("`{kind}` is not a known tool choice."))),
     };
     choice.finish()?;
     Ok((Some(read), one_at_a_time.map(|one| !one)))
 }
 
-/// `output_format` is the beta's place for what is `output_config.format` now.
+/// Decodes the effort and output format. `output_format` is the beta name of `output_config.format`.
 fn output_config(fields: &mut Fields<'_>) -> Result<(Option<Effort>, Option<OutputFormat>), Untranslatable> {
     let old = fields.object("output_format")?;
     let Some(mut config) = fields.object("output_config")? else {
@@ -137,12 +137,12 @@ fn output_config(fields: &mut Fields<'_>) -> Result<(Option<Effort>, Option<Outp
 fn format(mut fields: Fields<'_>) -> Result<OutputFormat, Untranslatable> {
     let kind: Cow<'_, str> = fields.required("type")?;
     if kind != "json_schema" {
-        return Err(fields.refuse("type", &format!("`{kind}` is not a format that can be carried.")));
+        return Err(fields.refuse("type", &format!("`{kind}` is not a supported format.")));
     }
     let schema = fields.json("schema")?.ok_or_else(|| fields.refuse("schema", "it is missing."))?;
     fields.finish()?;
-    // Anthropic promises that the answer matches. Elsewhere it can be asked for only where the schema leaves nothing
-    // open; the others would be refused.
+    // Anthropic guarantees that the response matches the schema. Other providers reject strict mode unless the schema
+    // is closed.
     let strict = Some(schema::is_closed(&schema));
     Ok(OutputFormat::JsonSchema(JsonSchema { name: None, description: None, schema, strict }))
 }

@@ -1,4 +1,4 @@
-//! Turns for an Anthropic upstream: system text apart, then users and assistants in alternation.
+//! Encodes turns for an Anthropic upstream: a separate system prompt, then alternating user and assistant messages.
 
 use serde::Serialize;
 use serde_json::value::RawValue;
@@ -9,7 +9,7 @@ use crate::dialects::sealed::is_anthropics;
 use crate::dialects::writer::long;
 use crate::error::Untranslatable;
 
-/// What Anthropic makes of a list of turns.
+/// The `system` and `messages` fields of a request.
 pub(super) struct Conversation<'a> {
     pub(super) system: Vec<Block<'a>>,
     pub(super) messages: Vec<Message<'a>>,
@@ -86,7 +86,7 @@ pub(super) enum WireSource<'a> {
     },
 }
 
-/// Splits off the system turns, wherever they stand, and joins neighbours of one role.
+/// Moves all system turns to the system prompt and merges consecutive turns of the same role.
 pub(super) fn conversation(turns: &[Turn]) -> Result<Conversation<'_>, Untranslatable> {
     let mut system = Vec::new();
     let mut messages: Vec<Message<'_>> = Vec::with_capacity(turns.len());
@@ -101,14 +101,14 @@ pub(super) fn conversation(turns: &[Turn]) -> Result<Conversation<'_>, Untransla
             Role::Assistant => "assistant",
         };
         match messages.last_mut() {
-            // A turn of which nothing is left would be refused.
+            // Anthropic rejects an empty message.
             _ if blocks.is_empty() => {}
             Some(last) if last.role == role => last.content.append(&mut blocks),
             Some(_) | None => messages.push(Message { role, content: blocks }),
         }
     }
     for message in &mut messages {
-        // Results must come before whatever else the user says; the sort is stable.
+        // Tool results must come first in a user message. The sort is stable.
         message.content.sort_by_key(|block| !matches!(block, Block::ToolResult { .. }));
     }
     for block in &system {
@@ -120,8 +120,8 @@ pub(super) fn conversation(turns: &[Turn]) -> Result<Conversation<'_>, Untransla
 }
 
 impl Conversation<'_> {
-    /// Results of tools are being answered, and the turn that asked for them did not begin with thinking: such a
-    /// conversation cannot go on with a thinking budget.
+    /// Whether the conversation is in a tool loop whose last assistant message did not start with thinking. Such a
+    /// conversation cannot continue with a thinking budget.
     pub(super) fn continues_without_thinking(&self) -> bool {
         let since_a_person_spoke = self.messages.iter().rev().take_while(|message| {
             let answers_tools = message.content.iter().any(|block| matches!(block, Block::ToolResult { .. }));
@@ -136,13 +136,13 @@ impl Conversation<'_> {
     }
 }
 
-/// Names the first part of a system turn that is no text.
+/// The error for the first non-text part of a system turn.
 fn not_text(turns: &[Turn]) -> Untranslatable {
     let system = turns.iter().filter(|turn| turn.role == Role::System);
     let mut parts = system.flat_map(|turn| &turn.parts);
     let part = parts.find(|part| !matches!(part.content, Content::Text(_)));
     let place = part.map_or_else(String::new, |part| part.place.to_string());
-    let message = format!("`{place}` cannot be translated for this model: a system prompt is text only.");
+    let message = format!("`{place}` cannot be translated for this model: a system prompt must be text only.");
     Untranslatable::at(place, message)
 }
 
@@ -150,13 +150,15 @@ fn blocks(parts: &[Part]) -> Result<Vec<Block<'_>>, Untranslatable> {
     parts.iter().filter_map(|part| block(part, mark(part)).transpose()).collect()
 }
 
-/// A result's own cache mark, or one inside it, where Anthropic refuses marks.
+/// The part's cache marker. A marker inside a tool result moves to the result itself, because Anthropic rejects it
+/// inside.
 fn mark(part: &Part) -> Option<&Json> {
     let Content::ToolResult { parts, .. } = &part.content else { return part.cache.as_ref() };
     part.cache.as_ref().or(parts.iter().rev().find_map(|part| part.cache.as_ref()))
 }
 
-/// None for what Anthropic refuses and nobody misses: blank text, and thinking that no Claude signed.
+/// Returns `None` for content that Anthropic rejects and that is safe to drop: blank text, and thinking that Claude did
+/// not sign.
 fn block<'a>(part: &'a Part, cache_control: Option<&'a Json>) -> Result<Option<Block<'a>>, Untranslatable> {
     Ok(Some(match &part.content {
         Content::Text(text) if text.trim().is_empty() => return Ok(None),
@@ -165,7 +167,7 @@ fn block<'a>(part: &'a Part, cache_control: Option<&'a Json>) -> Result<Option<B
         Content::Document(Document { source: document, title }) => {
             Block::Document { source: source(document), title: title.as_deref(), cache_control }
         }
-        Content::Sound(_) => return Err(refuse(part, "it does not listen to sound.")),
+        Content::Sound(_) => return Err(refuse(part, "audio input is not supported.")),
         Content::Thinking { signature: None, .. } => return Ok(None),
         Content::Thinking { signature: Some(by), .. } if !is_anthropics(by) => return Ok(None),
         Content::Thinking { text, signature: Some(signature) } => {
@@ -201,7 +203,7 @@ fn source(source: &Source) -> WireSource<'_> {
     }
 }
 
-/// Anthropic takes the registered name only of a type that many programs misspell.
+/// Corrects the common misspelling `image/jpg`. Anthropic accepts only the registered media type.
 fn registered(media_type: &str) -> &str {
     if media_type.eq_ignore_ascii_case("image/jpg") { "image/jpeg" } else { media_type }
 }

@@ -1,4 +1,4 @@
-//! A canonical request for an Anthropic upstream: everything but the messages.
+//! Encodes a canonical request for an Anthropic upstream. `encode_message` handles the messages.
 
 use std::borrow::Cow;
 
@@ -13,16 +13,16 @@ use crate::canonical::{
 use crate::dialects::{EncodeTarget, image_output, likelihoods, schema, written};
 use crate::error::Untranslatable;
 
-/// Below this Anthropic refuses `top_p` while the model thinks.
+/// Anthropic rejects a lower `top_p` while thinking is enabled.
 const MIN_TOP_P_WHILE_THINKING: f64 = 0.95;
 
-/// OpenAI's range ends at 2.
+/// Anthropic's maximum. OpenAI's is 2.
 const MAX_TEMPERATURE: f64 = 1.0;
 
-/// What asks for JSON without a schema, which Anthropic has no field for.
+/// The system prompt text that requests JSON without a schema. Anthropic has no field for this.
 pub(crate) const ONE_JSON_OBJECT: &str = "Answer with one JSON object and nothing else.";
 
-/// A tool without parameters; Anthropic requires a schema.
+/// The schema of a tool without parameters. Anthropic requires a schema.
 pub(in crate::dialects) const NO_PARAMETERS: &str = r#"{"type":"object","properties":{}}"#;
 
 #[derive(Serialize)]
@@ -132,7 +132,7 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
         temperature: sampling.temperature,
         top_p: sampling.top_p,
         top_k: sampling.top_k,
-        // One of white space alone is refused.
+        // Anthropic rejects a stop sequence that is only whitespace.
         stop_sequences: request
             .stop
             .iter()
@@ -146,7 +146,7 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
             effort: budget.effort.map(budget::effort_word),
             format: request.format.as_ref().and_then(format),
         },
-        // It wants no names of people, and refuses what looks like an address.
+        // Anthropic forbids personal data here and rejects values that look like an email address.
         metadata: request
             .user
             .as_deref()
@@ -160,7 +160,8 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
     Ok(written(&body))
 }
 
-/// How much such a request may think and write, and how to draw: the same wherever Anthropic's models are served.
+/// The token budget and sampling parameters for a Claude model. The rules are the same at every provider that hosts
+/// Claude.
 pub(in crate::dialects) fn wishes(
     request: &Request,
     target: &EncodeTarget<'_>,
@@ -180,8 +181,9 @@ fn fitting(
     (budget, sampling)
 }
 
-/// The wish to think. An effort is a hint, so it is left out where thinking would be refused: beside a forced tool, and
-/// within a budget after a tool call that no thinking led to. A client's own `thinking` stays.
+/// The thinking settings to send. An effort is a hint, so it is dropped where Anthropic would reject thinking: with a
+/// forced tool, and on budget-based models after a tool call made without thinking. An explicit `thinking` from the
+/// client is kept.
 fn reasoning(request: &Request, conversation: &Conversation<'_>, model: &str) -> Reasoning {
     if request.reasoning.mode.is_some() {
         return request.reasoning.clone();
@@ -191,14 +193,14 @@ fn reasoning(request: &Request, conversation: &Conversation<'_>, model: &str) ->
     match models::thinking(model) {
         Thinking::Budget if forced || conversation.continues_without_thinking() => Reasoning::default(),
         Thinking::Any if forced => Reasoning::default(),
-        // Some of them think unless they are told not to.
+        // Some of these models think by default.
         Thinking::Adaptive if forced => Reasoning { mode: Some(ReasoningMode::Off), ..Reasoning::default() },
         Thinking::Budget | Thinking::Any | Thinking::Adaptive | Thinking::Always => request.reasoning.clone(),
     }
 }
 
-/// What Anthropic takes of the client's wishes, by the rules of its own OpenAI-compatible endpoint: a temperature above
-/// its range is the highest, and penalties are dropped.
+/// Adapts the sampling parameters as Anthropic's OpenAI-compatible endpoint does: the temperature is capped, and
+/// penalties are dropped.
 pub(in crate::dialects) fn sampling(wish: &Sampling, budget: &Budget, takes: Samplers) -> Sampling {
     let Sampling { temperature, top_p, top_k, frequency_penalty: _, presence_penalty: _, seed: _ } = wish;
     if takes == Samplers::None {
@@ -208,7 +210,7 @@ pub(in crate::dialects) fn sampling(wish: &Sampling, budget: &Budget, takes: Sam
         let top_p = top_p.filter(|top_p| *top_p >= MIN_TOP_P_WHILE_THINKING);
         return Sampling { top_p, ..Sampling::default() };
     }
-    // 1 is what absence means.
+    // A `top_p` of 1 is the default.
     let top_p =
         top_p.filter(|top_p| temperature.is_none() || (takes != Samplers::TemperatureOrTopP && *top_p < 1.0));
     let temperature = temperature.map(|temperature| temperature.min(MAX_TEMPERATURE));
@@ -222,14 +224,15 @@ fn tool(tool: &Tool) -> WireTool<'_> {
         description: description.as_deref(),
         input_schema: match parameters {
             Some(parameters) => Schema::Given(schema::with_type(parameters)),
-            None => Schema::Empty(serde_json::from_str(NO_PARAMETERS).expect("the constant above is JSON")),
+            None => Schema::Empty(serde_json::from_str(NO_PARAMETERS).expect("NO_PARAMETERS is valid JSON")),
         },
         strict: *strict,
         cache_control: cache.as_ref(),
     }
 }
 
-/// "One at a time" is a part of the choice here, so it needs a choice, and a choice needs tools.
+/// Encodes the tool choice. `disable_parallel_tool_use` is part of the choice, so it needs one, and a choice needs
+/// tools.
 pub(in crate::dialects) fn tool_choice(request: &Request) -> Option<WireChoice<'_>> {
     if request.tools.is_empty() {
         return None;
@@ -238,7 +241,7 @@ pub(in crate::dialects) fn tool_choice(request: &Request) -> Option<WireChoice<'
     let choice = match &request.tool_choice {
         None if !one_at_a_time => return None,
         None | Some(ToolChoice::Auto) => ("auto", None),
-        // It has no such member, and needs none.
+        // The `none` choice has no `disable_parallel_tool_use` field.
         Some(ToolChoice::None) => {
             return Some(WireChoice { r#type: "none", name: None, disable_parallel_tool_use: false });
         }
@@ -270,7 +273,7 @@ fn format(format: &OutputFormat) -> Option<Format<'_>> {
     }
 }
 
-/// The system's text, and what has no field of its own here.
+/// The system prompt, plus an instruction if the request asks for JSON without a schema.
 fn system<'a>(mut system: Vec<Block<'a>>, format: Option<&OutputFormat>) -> Vec<Block<'a>> {
     if matches!(format, Some(OutputFormat::JsonObject)) {
         system.push(Block::Text { text: ONE_JSON_OBJECT, cache_control: None });

@@ -1,6 +1,6 @@
-//! Errors inside a messages stream.
+//! Errors inside an Anthropic Messages stream.
 //!
-//! The words are those of `crate::error`, which writes whole error answers; a stream's event carries no request id.
+//! The error types match `crate::error`, which renders non-streaming errors. A stream event has no request ID.
 
 use serde::{Deserialize, Serialize};
 
@@ -16,7 +16,7 @@ struct Read<'a> {
     message: Text<'a>,
 }
 
-/// The `error` member of an `error` event.
+/// The `error` field of an `error` event.
 #[derive(Serialize)]
 pub(super) struct Written<'a> {
     r#type: &'static str,
@@ -29,7 +29,7 @@ impl<'a> Written<'a> {
     }
 }
 
-/// What the `error` member says; anything unreadable is passed on as it came.
+/// Decodes the `error` field. If it cannot be parsed, its raw text becomes the message.
 pub(super) fn read(error: &str) -> Event {
     let read: Option<Read<'_>> = serde_json::from_str(error).ok();
     let kind = read.as_ref().map_or(ErrorKind::Upstream, |read| kind(&read.r#type));

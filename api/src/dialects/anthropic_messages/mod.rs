@@ -1,7 +1,7 @@
-//! Anthropic's messages API, as client format and as upstream format.
+//! Anthropic's Messages API, as a client format and as an upstream format.
 //!
-//! Requests are written for API version 2023-06-01: version 2026-10-21 refuses `temperature`, `top_p` and `top_k`, which
-//! chat clients send all the time. Both versions are read, a `system` role inside `messages` included.
+//! Requests are encoded for API version 2023-06-01, because version 2026-10-21 rejects `temperature`, `top_p` and
+//! `top_k`, which chat clients often send. Both versions are decoded, including a `system` role inside `messages`.
 
 mod budget;
 mod decode_message;
@@ -30,7 +30,7 @@ pub(crate) use schema_rules::fit_schemas;
 use super::Codec;
 use crate::canonical::StopReason;
 
-/// Anthropic messages.
+/// The Anthropic Messages codec.
 pub(crate) const CODEC: Codec = Codec {
     decode_request: decode_request::decode,
     encode_request: encode_request::encode,
@@ -40,7 +40,7 @@ pub(crate) const CODEC: Codec = Codec {
     encoder: |_| Box::new(stream_encoder::Encoder::default()),
 };
 
-/// `stop_reason` as Anthropic writes it.
+/// Encodes `stop_reason`.
 const fn stop_word(reason: StopReason) -> &'static str {
     match reason {
         StopReason::EndTurn => "end_turn",
@@ -53,7 +53,7 @@ const fn stop_word(reason: StopReason) -> &'static str {
     }
 }
 
-/// A word of a later API version still says that the answer ended.
+/// Decodes `stop_reason`. An unknown value from a later API version is treated as a normal end.
 fn stop_reason(word: &str) -> StopReason {
     match word {
         "stop_sequence" => StopReason::StopSequence,

@@ -1,15 +1,15 @@
-//! What a model's id tells about the parameters that Anthropic takes for it.
+//! The parameters that each Claude model accepts, derived from the model ID.
 //!
 //! | model | thinking | `temperature`, `top_p`, `top_k` |
 //! | --- | --- | --- |
 //! | up to Claude 4.0 | a budget, or off | all |
 //! | Claude 4.1 to 4.5 | a budget, or off | `temperature` or `top_p`, not both |
 //! | Claude 4.6 | adaptive, a budget, or off | `temperature` or `top_p`, not both |
-//! | Opus 4.7, Opus 4.8, Opus 5, Sonnet 5 | adaptive, or off; the last two think unless told not to | none |
-//! | later ones | adaptive, always | none |
+//! | Opus 4.7, Opus 4.8, Opus 5, Sonnet 5 | adaptive, or off; the last two think by default | none |
+//! | later models | always adaptive | none |
 //!
-//! The lists name what is old, so that a model of tomorrow needs no change here. Their entries are parts of ids, because
-//! snapshots, regions and vendors stand around them.
+//! The lists contain only older models, so a new model needs no change here. Entries match as substrings, because an ID
+//! can also contain a snapshot date, a region or a vendor.
 
 use crate::canonical::Effort;
 
@@ -24,44 +24,43 @@ const UP_TO_4_0: &[&str] = &[
     "claude-sonnet-4@",
 ];
 
-/// Models of Claude 4.1 to 4.5.
+/// Claude 4.1 to 4.5 models.
 const UP_TO_4_5: &[&str] = &["claude-opus-4-1", "claude-opus-4-5", "claude-sonnet-4-5", "claude-haiku-4-5"];
 
-/// Models of Claude 4.6.
+/// Claude 4.6 models.
 const UP_TO_4_6: &[&str] = &["claude-opus-4-6", "claude-sonnet-4-6"];
 
-/// Models of Claude 4.7 to 5.
+/// Claude 4.7 and 4.8 models.
 const UP_TO_5: &[&str] = &["claude-opus-4-7", "claude-opus-4-8"];
 
-/// The same, but `claude-opus-5-5` is another generation: what follows must be a date or nothing.
+/// Claude 5 models. Only a date may follow the name, because `claude-opus-5-5` is a different generation.
 const OF_5: &[&str] = &["claude-opus-5", "claude-sonnet-5"];
 
-/// What every id of Anthropic's own holds. Another name may mean another vendor's model.
+/// Every Anthropic model ID contains this. Any other name may be another vendor's model.
 const CLAUDE: &str = "claude-";
 
-/// Which sampling parameters a model takes while it does not think.
+/// The sampling parameters that a model accepts while thinking is disabled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::dialects) enum Samplers {
     All,
-    /// `temperature` and `top_p` exclude each other.
+    /// `temperature` and `top_p` are mutually exclusive.
     TemperatureOrTopP,
     None,
 }
 
-/// The ways to think that a model takes.
+/// The thinking modes that a model accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Thinking {
-    /// Within a budget, or not at all.
+    /// A token budget, or disabled.
     Budget,
-    /// Either way or not at all; and names that do not tell.
+    /// A token budget, adaptive, or disabled. Also used for unknown models.
     Any,
-    /// As much as it finds right, or not at all.
+    /// Adaptive, or disabled.
     Adaptive,
-    /// As much as it finds right, and it can't be told not to.
+    /// Adaptive. Thinking cannot be disabled.
     Always,
 }
 
-/// How `model` thinks.
 pub(super) fn thinking(model: &str) -> Thinking {
     if is_any(model, UP_TO_4_0) || is_any(model, UP_TO_4_5) {
         Thinking::Budget
@@ -74,7 +73,7 @@ pub(super) fn thinking(model: &str) -> Thinking {
     }
 }
 
-/// The effort that `model` is asked for so that it comes nearest to the wish: `xhigh` came after Claude 4.6.
+/// The closest effort that `model` supports. `xhigh` was added after Claude 4.6.
 pub(super) fn effort(model: &str, wish: Effort) -> Effort {
     let knows_xhigh = ![UP_TO_4_0, UP_TO_4_5, UP_TO_4_6, &["claude-mythos-preview"]]
         .iter()
@@ -92,12 +91,12 @@ pub(super) fn output_effort(model: &str, effort: Effort) -> Option<Effort> {
     }
 }
 
-/// Extended thinking came with Claude 3.7 Sonnet.
+/// Whether `model` predates extended thinking, which was added in Claude 3.7 Sonnet.
 pub(super) fn never_thinks(model: &str) -> bool {
     model.contains("claude-3") && !is_any(model, &["claude-3-7", "claude-3.7"])
 }
 
-/// Whether `model` thinks where nobody says anything of it.
+/// Whether `model` thinks when the request has no thinking settings.
 pub(super) fn thinks_unasked(model: &str) -> bool {
     match thinking(model) {
         Thinking::Always => true,
@@ -106,12 +105,11 @@ pub(super) fn thinks_unasked(model: &str) -> bool {
     }
 }
 
-/// Whether `model` refuses to go on with what it is said to have begun: "The conversation must end with a user message".
+/// Whether `model` rejects a prefilled assistant message with "The conversation must end with a user message".
 pub(crate) fn refuses_to_go_on(model: &str) -> bool {
     model.contains(CLAUDE) && !is_any(model, UP_TO_4_0) && !is_any(model, UP_TO_4_5)
 }
 
-/// What `model` takes.
 pub(super) fn samplers(model: &str) -> Samplers {
     if !model.contains(CLAUDE) || is_any(model, UP_TO_4_0) {
         Samplers::All
@@ -122,7 +120,7 @@ pub(super) fn samplers(model: &str) -> Samplers {
     }
 }
 
-/// Whether `model` is `name` with at most a date and what clouds append.
+/// Whether `model` is `name`, optionally followed by a date or a cloud provider's suffix.
 fn is_exactly(model: &str, name: &str) -> bool {
     let after = model.split_once(name).map(|(_, after)| after);
     after.is_some_and(|after| after.is_empty() || after.starts_with("-20") || after.starts_with(['@', ':']))

@@ -1,4 +1,4 @@
-//! Whole messages.
+//! Decodes and encodes non-streaming Anthropic Messages responses.
 
 use super::wire::{BlockRead, BlockWritten, Input, MessageRead, MessageWritten, UsageWritten};
 use super::{stop_reason, stop_word};
@@ -8,9 +8,9 @@ use crate::error::Malformed;
 
 pub(super) fn decode(body: &[u8]) -> Result<Reply, Malformed> {
     let message: MessageRead<'_> = serde_json::from_slice(body)
-        .map_err(|error| Malformed::new(format!("The upstream's answer is not a message: {error}.")))?;
+        .map_err(|error| Malformed::new(format!("Invalid Anthropic Messages response: {error}.")))?;
     let Some(content) = message.content else {
-        let message = "The upstream's answer is not a message: it has no content.";
+        let message = "Invalid Anthropic Messages response: `content` is missing.";
         return Err(Malformed::at("content", message));
     };
     Ok(Reply {
@@ -27,7 +27,7 @@ pub(super) fn decode(body: &[u8]) -> Result<Reply, Malformed> {
     })
 }
 
-/// None for blocks of kinds that no translated request can have asked for.
+/// Returns `None` for block types that a translated request cannot produce.
 fn block(read: BlockRead<'_>) -> Option<Block> {
     match &*read.r#type {
         "text" => said(read.text).map(Block::Text),

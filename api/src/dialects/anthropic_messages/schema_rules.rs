@@ -1,14 +1,15 @@
-//! A JSON schema as Claude's structured outputs and strict tools take it, which is less than OpenAI's do:
+//! Adapts JSON schemas for Claude's structured outputs and strict tools, which support a smaller subset than OpenAI:
 //! <https://platform.claude.com/docs/en/build-with-claude/structured-outputs/schema-rules>.
 //!
 //! | in the schema | becomes |
 //! | --- | --- |
-//! | an object open to other members | closed |
-//! | bounds on numbers, texts and lists; formats and patterns that are not known there | a sentence in the description |
+//! | an object that allows additional properties | a closed object |
+//! | limits on numbers, strings and arrays; unsupported formats and patterns | text in the description |
 //! | `oneOf` | `anyOf` |
-//! | members of any name, references to itself or elsewhere, `not` | can't be said: see [`Unfit`] |
+//! | arbitrary property names, recursive or external references, `not` | unsupported: see `UnsupportedSchema` |
 //!
-//! An answer whose schema can't be said is asked for in words, unless the client wants it to the letter; a tool is then not strict.
+//! An unsupported response schema is sent in the system prompt instead, unless the client requires strict mode. A tool
+//! with an unsupported schema loses `strict`.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -21,10 +22,10 @@ use serde_json::value::RawValue;
 use crate::canonical::{Content, Json, OutputFormat, Part, Place, Request, Role, Turn};
 use crate::error::Untranslatable;
 
-/// Deeper ones are nobody's, and would take the stack.
+/// Limits recursion to protect the stack. Real schemas are not this deep.
 const MOST_DEPTH: usize = 64;
 
-/// Said in the description in place of a keyword.
+/// Unsupported keywords that are moved to the description.
 const BOUNDS: [&str; 14] = [
     "minimum",
     "maximum",
@@ -45,41 +46,27 @@ const BOUNDS: [&str; 14] = [
 const FORMATS: [&str; 10] =
     ["date-time", "time", "date", "duration", "email", "hostname", "uri", "ipv4", "ipv6", "uuid"];
 
-/// Parts of patterns that are not known there.
+/// Regular expression syntax that Claude does not support.
 const UNKNOWN_IN_PATTERNS: [&str; 8] = ["(?=", "(?!", "(?<", "\\b", "\\B", "\\1", "\\2", "\\p"];
 
-/// Why a schema can't be followed to the letter.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The reason that Claude cannot enforce a schema.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 enum Unfit {
-    /// It has a part of its own kind.
+    #[error("the schema is recursive.")]
     Recursive,
-    /// Members of any name.
+    #[error("the schema has an object that allows arbitrary property names.")]
     OpenNames,
-    /// A reference to another place than `$defs`.
+    #[error("the schema has a `$ref` that does not point to one of its definitions.")]
     Elsewhere,
-    /// `not`, and conditions.
+    #[error("the schema uses `not` or a conditional keyword.")]
     Excludes,
-    /// Not a schema, or too deep.
+    #[error("the schema is invalid or nested too deeply.")]
     Unreadable,
-    /// More than one request may have.
+    #[error("the schema has too many optional properties or union types.")]
     TooMany,
 }
 
-impl fmt::Display for Unfit {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Recursive => "it refers to itself.",
-            Self::OpenNames => "it has an object whose members may have any name.",
-            Self::Elsewhere => "it refers to something that is not in it.",
-            Self::Excludes => "it says what must not be, or conditions.",
-            Self::Unreadable => "it is no schema that can be read.",
-            Self::TooMany => "it has too many optional members, or parts of several types.",
-        })
-    }
-}
-
-/// Fits what the request has of schemas: the answer's, and those of strict tools. Who wants an answer to the letter is told where that
-/// can't be.
+/// Adapts the response schema and the schemas of strict tools. Fails if a strict response schema is unsupported.
 pub(crate) fn fit_schemas(request: &mut Request) -> Result<(), Untranslatable> {
     let mut room = Room { tools: 20, optional: 24, unions: 16 };
     if let Some(OutputFormat::JsonSchema(wish)) = &mut request.format {
@@ -112,7 +99,7 @@ pub(crate) fn fit_schemas(request: &mut Request) -> Result<(), Untranslatable> {
     Ok(())
 }
 
-/// What one request may still have of schemas that are followed to the letter.
+/// What remains of Claude's per-request limits on strict schemas.
 struct Room {
     tools: usize,
     optional: usize,
@@ -128,17 +115,17 @@ impl Room {
     }
 }
 
-/// The schema, with what it costs.
+/// An adapted schema, and how much of the per-request limits it uses.
 #[derive(Debug)]
 struct Fitted {
     schema: Json,
-    /// Members that may be missing.
+    /// The number of optional properties.
     optional: usize,
-    /// Parts of several types.
+    /// The number of union types.
     unions: usize,
 }
 
-/// Fits a schema. The order of its members stays: answers have them in it.
+/// Adapts a schema. Property order is preserved, because the response follows it.
 fn fit(schema: &Json) -> Result<Fitted, Unfit> {
     let mut fitter = Fitter::default();
     let root: Members<'_> = serde_json::from_str(schema.0.get()).map_err(|_| Unfit::Unreadable)?;
@@ -163,7 +150,7 @@ fn fit(schema: &Json) -> Result<Fitted, Unfit> {
     Ok(Fitted { schema, optional: fitter.optional, unions: fitter.unions })
 }
 
-/// An object's members in their order.
+/// The members of a JSON object, in order.
 struct Members<'a>(Vec<(Cow<'a, str>, &'a RawValue)>);
 
 impl<'a> Members<'a> {
@@ -202,7 +189,7 @@ struct Fitter<'a> {
 }
 
 impl<'a> Fitter<'a> {
-    /// Whether any definition leads to itself again.
+    /// Whether any definition refers to itself, directly or indirectly.
     fn refers_to_itself(&self) -> bool {
         let refers: BTreeMap<&str, Vec<String>> =
             self.definitions.iter().map(|(name, schema)| (name.as_str(), references(schema.get()))).collect();
@@ -238,7 +225,7 @@ impl<'a> Fitter<'a> {
         let mut written = Written::default();
         for (name, value) in &members.0 {
             match &**name {
-                // Neither may stand beside the other.
+                // Claude does not allow a union next to `properties`.
                 "anyOf" | "oneOf" if members.get("properties").is_some() => written.bound(name, value),
                 "type" if has_union && !is_object => {}
                 "properties" | "$defs" | "definitions" => {
@@ -291,7 +278,7 @@ impl<'a> Fitter<'a> {
         Ok(written.finish())
     }
 
-    /// Schemas by name.
+    /// Adapts a map of named schemas.
     fn named(&mut self, value: &'a RawValue, depth: usize) -> Result<String, Unfit> {
         let Members(named) = serde_json::from_str(value.get()).map_err(|_| Unfit::Unreadable)?;
         let mut written = Written::default();
@@ -312,7 +299,7 @@ impl<'a> Fitter<'a> {
     }
 }
 
-/// A schema as it is written again.
+/// Builds the JSON text of an adapted schema.
 #[derive(Default)]
 struct Written {
     members: Vec<String>,
@@ -343,10 +330,10 @@ impl Written {
 }
 
 fn quoted(text: &str) -> String {
-    serde_json::to_string(text).expect("a text serialises")
+    serde_json::to_string(text).expect("a string always serializes")
 }
 
-/// A text without its quotes, or any other value as it is written.
+/// A JSON string without its quotes, or the raw JSON of any other value.
 fn text(value: &RawValue) -> String {
     serde_json::from_str(value.get()).unwrap_or_else(|_| value.get().to_owned())
 }
@@ -355,7 +342,7 @@ fn is_type(members: &Members<'_>, kind: &str) -> bool {
     members.get("type").is_some_and(|value| value.get().contains(&format!("\"{kind}\"")))
 }
 
-/// Members that an object may lack.
+/// Counts the properties that are not required.
 fn optional(members: &Members<'_>) -> usize {
     let list = |name: &str| members.get(name).map(RawValue::get);
     let required: Vec<String> =
@@ -365,7 +352,7 @@ fn optional(members: &Members<'_>) -> usize {
     names.filter(|(name, _)| !required.iter().any(|known| known == name)).count()
 }
 
-/// What a schema refers to, at any depth.
+/// All `$ref` targets in a schema, at any depth.
 fn references(schema: &str) -> Vec<String> {
     fn collect(value: &Value, found: &mut Vec<String>) {
         match value {

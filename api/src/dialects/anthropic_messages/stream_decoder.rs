@@ -1,7 +1,7 @@
-//! Reads a messages stream.
+//! Decodes an Anthropic Messages stream.
 //!
-//! Unknown events and blocks are skipped, as Anthropic asks of clients. `message_start` may be missing: llama.cpp leaves
-//! it out at times.
+//! Unknown events and blocks are skipped, as Anthropic requires of clients. `message_start` is optional, because
+//! llama.cpp sometimes omits it.
 
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -25,7 +25,7 @@ pub(super) struct Decoder {
 struct OpenTool {
     block: u64,
     index: usize,
-    /// Sent if no delta comes: some imitators put the whole input here.
+    /// Emitted if no delta follows. Some compatible servers put the complete input in the start event.
     input: String,
     argued: bool,
 }
@@ -66,7 +66,7 @@ struct Delta<'a> {
 impl EventDecoder for Decoder {
     fn decode(&mut self, event: Option<&str>, data: &[u8], out: &mut Vec<Event>) -> Result<(), Malformed> {
         let read: Read<'_> = serde_json::from_slice(data).map_err(|error| {
-            Malformed::new(format!("The upstream's stream holds no messages event: {error}."))
+            Malformed::new(format!("Invalid Anthropic Messages stream event: {error}."))
         })?;
         let kind = if read.r#type.is_empty() { event.unwrap_or_default() } else { &*read.r#type };
         let block = read.index.0.unwrap_or(0);
@@ -132,7 +132,7 @@ impl Decoder {
         out.extend(said(delta.text).map(Event::Text));
         out.extend(said(delta.thinking).map(Event::Thinking));
         out.extend(said(delta.signature).map(Event::Signature));
-        // Other kinds of blocks stream JSON too; theirs has no reader.
+        // Other block types also stream JSON, which is ignored.
         if let Some(tool) = self.open_tool.as_mut().filter(|tool| tool.block == block)
             && let Some(text) = said(delta.partial_json)
         {
@@ -141,7 +141,7 @@ impl Decoder {
         }
     }
 
-    /// A chat client expects arguments to be JSON even where there are none.
+    /// Ends a block. Chat clients expect JSON arguments even for a call that has none.
     fn close(&mut self, block: u64, out: &mut Vec<Event>) {
         if let Some(tool) = self.open_tool.take_if(|tool| tool.block == block)
             && !tool.argued

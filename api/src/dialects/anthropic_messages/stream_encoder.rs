@@ -1,11 +1,12 @@
-//! Writes a messages stream.
+//! Encodes an Anthropic Messages stream.
 //!
-//! Here one block is open at a time and `message_delta` ends the message, while chat upstreams may talk about several
-//! tool calls at once and send usage, even content, after they stopped:
+//! Only one block can be open at a time, and `message_delta` ends the message. Chat upstreams, however, can interleave
+//! tool calls and send usage or even content after the stop reason:
 //!
 //! ```text
 //! in:   call 0 {"a":   call 1 {   call 0 1}              call 1 }  stopped  usage  ended
-//! out:  open 0 {"a":   (held)     1} close 0 · open 1 {  }                         close 1 · message_delta(usage) · message_stop
+//! out:  open 0 {"a":   (queued)   1} close 0 · open 1 {  }                         close 1 · message_delta(usage) ·
+//! message_stop
 //! ```
 
 use serde::Serialize;
@@ -20,7 +21,7 @@ use crate::dialects::writer::write_event;
 #[derive(Default)]
 pub(super) struct Encoder {
     started: bool,
-    /// The open block's index, or the next one's.
+    /// The index of the open block, or of the next one.
     index: u32,
     open: Open,
     tools: ToolsAsked,
@@ -102,12 +103,12 @@ impl EventEncoder for Encoder {
                 in_turn.take(event, &mut |event| self.content(event, out));
                 self.in_turn = in_turn;
             }
-            // The API has no request that asks for it.
+            // The Messages API has no logprobs.
             Event::Chosen(_) => {}
             Event::Usage(usage) => self.usage = *usage,
             Event::Stopped(stop) => {
                 self.start("", "", out);
-                // Content may still follow, and usage usually does.
+                // Usage usually follows the stop reason, and content can too.
                 self.stop.get_or_insert_with(|| stop.clone());
             }
             Event::Ended => self.end(out),
@@ -138,7 +139,7 @@ impl Encoder {
         write(&Written::MessageStart { message }, out);
     }
 
-    /// A piece of content, which belongs to the open block or ends it.
+    /// Appends content to the open block, or closes that block and opens another.
     fn content(&mut self, event: &Event, out: &mut Vec<u8>) {
         match event {
             Event::Text(text) => {
@@ -201,7 +202,7 @@ impl Encoder {
         }
     }
 
-    /// The message says why it ended and what it cost.
+    /// Ends the message with the stop reason and usage.
     fn end(&mut self, out: &mut Vec<u8>) {
         self.start("", "", out);
         std::mem::take(&mut self.in_turn).finish(&mut |event| self.content(event, out));

@@ -1,4 +1,4 @@
-//! What messages look like on the wire, whole and streamed: the parts that both share.
+//! Wire types shared by streaming and non-streaming Anthropic Messages responses.
 
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -6,7 +6,7 @@ use serde_json::value::RawValue;
 use crate::borrowed::{Count, Text};
 use crate::canonical::Usage;
 
-/// A whole message, or the one that begins a stream.
+/// A complete message, or the message in `message_start`.
 #[derive(Deserialize)]
 pub(super) struct MessageRead<'a> {
     #[serde(borrow, default)]
@@ -42,7 +42,7 @@ pub(super) struct BlockRead<'a> {
     pub(super) input: Option<&'a RawValue>,
 }
 
-/// Figures are cumulative in a stream, and an event may leave out those that did not change.
+/// Token usage. In a stream the counts are cumulative, and an event can omit unchanged counts.
 #[derive(Clone, Default, Deserialize)]
 pub(super) struct UsageRead {
     #[serde(default)]
@@ -57,7 +57,7 @@ pub(super) struct UsageRead {
     output_tokens_details: Option<OutputDetails>,
 }
 
-/// What was written to the cache, by how long it is kept.
+/// Tokens written to the cache, by TTL.
 #[derive(Clone, Copy, Default, Deserialize)]
 struct CacheCreation {
     #[serde(default)]
@@ -71,7 +71,7 @@ struct OutputDetails {
 }
 
 impl UsageRead {
-    /// Takes over what `newer` states.
+    /// Overwrites the counts that are present in `newer`.
     pub(super) fn update(&mut self, newer: &Self) {
         let pairs = [
             (&mut self.input_tokens, newer.input_tokens),
@@ -90,7 +90,7 @@ impl UsageRead {
 }
 
 impl From<&UsageRead> for Usage {
-    /// `input_tokens` leaves out what was read from or written to the cache.
+    /// `input_tokens` excludes cache reads and cache writes.
     fn from(read: &UsageRead) -> Self {
         let cached_input = read.cache_read_input_tokens.0.unwrap_or(0);
         let cache_creation_input = read.cache_creation_input_tokens.0.unwrap_or(0);
@@ -115,7 +115,7 @@ impl From<&UsageRead> for Usage {
     }
 }
 
-/// `usage` as Anthropic writes it.
+/// `usage` in Anthropic's format.
 #[derive(Serialize)]
 pub(super) struct UsageWritten {
     input_tokens: u64,
@@ -165,7 +165,7 @@ impl From<Usage> for UsageWritten {
     }
 }
 
-/// A message without its content: whole, or as a stream begins.
+/// A complete message, or the message in `message_start`, which has no content.
 #[derive(Serialize)]
 pub(super) struct MessageWritten<'a> {
     pub(super) id: &'a str,
@@ -208,7 +208,8 @@ pub(super) enum BlockWritten<'a> {
 pub(super) enum Input<'a> {
     Given(&'a RawValue),
     Empty {},
-    /// What a model wrote that is no object: a cut-off answer, or a weak model. Better kept than lost.
+    /// Model output that is not a JSON object, from a truncated response or a weak model. It is wrapped so that it is
+    /// not lost.
     Broken {
         raw_arguments: &'a str,
     },

@@ -1,4 +1,4 @@
-//! A Converse client's turns and content blocks: each block is an object with one member, which says what it is.
+//! Decodes the messages and content blocks of a Converse request. Each block is an object whose only key is its type.
 
 use std::borrow::Cow;
 
@@ -23,7 +23,7 @@ pub(super) fn turn(mut message: Fields<'_>) -> Result<Turn, Untranslatable> {
     Ok(Turn { role, parts })
 }
 
-/// Blocks, of which cache points mark the one before.
+/// Decodes a list of blocks. A cache point applies to the block before it.
 pub(super) fn parts(blocks: Objects<'_>) -> Result<Vec<Part>, Untranslatable> {
     let mut parts: Vec<Part> = Vec::new();
     for block in blocks {
@@ -43,7 +43,7 @@ pub(super) fn parts(blocks: Objects<'_>) -> Result<Vec<Part>, Untranslatable> {
     Ok(parts)
 }
 
-/// A cache point, as Anthropic's mark.
+/// Converts a cache point to Anthropic's `cache_control`.
 pub(super) fn cache_mark(block: &mut Fields<'_>) -> Result<Option<Json>, Untranslatable> {
     let Some(mut point) = block.object("cachePoint")? else {
         return Ok(None);
@@ -55,7 +55,7 @@ pub(super) fn cache_mark(block: &mut Fields<'_>) -> Result<Option<Json>, Untrans
         Some("1h") => r#"{"type":"ephemeral","ttl":"1h"}"#,
         Some(_) | None => r#"{"type":"ephemeral"}"#,
     };
-    Ok(Some(Json(RawValue::from_string(mark.to_owned()).expect("the constants are JSON"))))
+    Ok(Some(Json(RawValue::from_string(mark.to_owned()).expect("both markers are valid JSON"))))
 }
 
 fn content(block: &mut Fields<'_>) -> Result<Content, Untranslatable> {
@@ -81,7 +81,7 @@ fn content(block: &mut Fields<'_>) -> Result<Content, Untranslatable> {
     plain(block)
 }
 
-/// What a tool result may hold too: it never nests, so no body can drive this reader deep.
+/// Decodes a block inside a tool result. These blocks never nest, which bounds the recursion depth.
 fn plain_part(mut block: Fields<'_>) -> Result<Part, Untranslatable> {
     let place = block.place();
     let content = plain(&mut block)?;
@@ -113,7 +113,7 @@ fn file(document: &mut Fields<'_>) -> Result<Content, Untranslatable> {
     let data = bytes(document)?;
     if format == "txt" {
         let text = BASE64_STANDARD.decode(&data).ok().and_then(|bytes| String::from_utf8(bytes).ok());
-        let text = text.ok_or_else(|| document.refuse("source", "its bytes are not text in base64."))?;
+        let text = text.ok_or_else(|| document.refuse("source", "`bytes` must be base64-encoded UTF-8 text."))?;
         return Ok(Content::Document(Document { source: Source::Text(text), title }));
     }
     let Some(media_type) = files::document_type(&format) else {

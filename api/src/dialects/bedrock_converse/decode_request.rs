@@ -1,5 +1,5 @@
-//! A Converse client's request into the canonical model: everything but the messages. Model and stream stand in the
-//! path, which is not seen here.
+//! Decodes a Converse request into the canonical model. `decode_message` handles the messages. The model and the
+//! streaming mode are in the URL path, so they are not set here.
 
 use serde_json::value::RawValue;
 
@@ -32,7 +32,7 @@ pub(super) fn decode(body: &[u8]) -> Result<Request, Untranslatable> {
     Ok(request)
 }
 
-/// `system` stands before the messages.
+/// Decodes `system`, then the messages.
 fn turns(fields: &mut Fields<'_>) -> Result<Vec<Turn>, Untranslatable> {
     let system = decode_message::parts(fields.objects("system")?)?;
     if !fields.has("messages") {
@@ -101,7 +101,7 @@ fn tool(mut spec: Fields<'_>) -> Result<Tool, Untranslatable> {
     Ok(tool)
 }
 
-/// What Anthropic's models take beside Converse's own fields.
+/// Decodes the Anthropic fields in `additionalModelRequestFields`.
 fn anthropics(mut fields: Fields<'_>, request: &mut Request) -> Result<(), Untranslatable> {
     request.sampling.top_k = fields.optional("top_k")?;
     request.reasoning = fields.object("thinking")?.map_or(Ok(Reasoning::default()), thinking::wish)?;
@@ -119,7 +119,7 @@ fn output(mut config: Fields<'_>, request: &mut Request) -> Result<(), Untransla
             Some(effort.ok_or_else(|| config.refuse("effort", &format!("`{word}` is not a known effort.")))?);
     }
     if let Some(mut format) = config.object("textFormat")? {
-        format.only("type", &[r#""json_schema""#], "only JSON by a schema can be asked for.")?;
+        format.only("type", &[r#""json_schema""#], "only `json_schema` is supported.")?;
         let structure = format.object("structure")?;
         let schema = structure.map(|mut structure| structure.object("jsonSchema")).transpose()?.flatten();
         let schema = schema.ok_or_else(|| format.refuse("structure", "it has no `jsonSchema`."))?;
@@ -129,7 +129,8 @@ fn output(mut config: Fields<'_>, request: &mut Request) -> Result<(), Untransla
     config.finish()
 }
 
-/// Bedrock promises that the answer matches; elsewhere that can be asked for only where the schema leaves nothing open.
+/// Bedrock guarantees that the response matches the schema. Other providers reject strict mode unless the schema is
+/// closed.
 fn json_schema(mut fields: Fields<'_>) -> Result<JsonSchema, Untranslatable> {
     let text: String = fields.required("schema")?;
     let raw = RawValue::from_string(text).map_err(|_| fields.refuse("schema", "it is not JSON."))?;

@@ -1,5 +1,5 @@
-//! Turns for a Converse upstream: system text apart, then users and assistants in alternation, cache marks as blocks of
-//! their own.
+//! Encodes turns for a Converse upstream: a separate system prompt, then alternating user and assistant messages. Cache
+//! markers become separate blocks.
 
 use std::borrow::Cow;
 
@@ -15,7 +15,7 @@ use crate::dialects::sealed::is_anthropics;
 use crate::dialects::writer::long;
 use crate::error::Untranslatable;
 
-/// What Converse makes of a list of turns.
+/// The `system` and `messages` fields of a request.
 pub(super) struct Conversation<'a> {
     pub(super) system: Vec<Block<'a>>,
     pub(super) messages: Vec<Message<'a>>,
@@ -80,7 +80,7 @@ pub(super) struct CachePoint {
 }
 
 impl CachePoint {
-    /// Anthropic's `cache_control`; the shorter of its two lives is the default.
+    /// Converts Anthropic's `cache_control`. The shorter of its two TTLs is the default.
     pub(super) fn of(mark: &Json) -> Self {
         let mark: serde_json::Value = serde_json::from_str(mark.0.get()).unwrap_or_default();
         let ttl = (mark["ttl"] == "1h").then_some("1h");
@@ -88,7 +88,7 @@ impl CachePoint {
     }
 }
 
-/// Splits off the system turns, wherever they stand, and joins neighbours of one role. `caches`: marks are carried.
+/// Moves all system turns to the system prompt and merges consecutive turns of the same role.
 pub(super) fn conversation(turns: &[Turn], caches: Caches) -> Result<Conversation<'_>, Untranslatable> {
     let mut system = Vec::new();
     let mut messages: Vec<(&'static str, Vec<&Part>)> = Vec::with_capacity(turns.len());
@@ -107,15 +107,15 @@ pub(super) fn conversation(turns: &[Turn], caches: Caches) -> Result<Conversatio
         }
     }
     if let Some(part) = system.iter().find(|part| !matches!(part.content, Content::Text(_))) {
-        return Err(refuse(part, "a system prompt is text only."));
+        return Err(refuse(part, "a system prompt must be text only."));
     }
     let mut writer = Writer { caches, names: Names::default() };
     let mut written = Vec::new();
     for (role, mut parts) in messages {
-        // Results must come before whatever else the user says; the sort is stable.
+        // Tool results must come first in a user message. The sort is stable.
         parts.sort_by_key(|part| !matches!(part.content, Content::ToolResult { .. }));
         let content = writer.blocks(parts)?;
-        // A turn of which nothing is left would be refused.
+        // Bedrock rejects an empty message.
         if !content.is_empty() {
             written.push(Message { role, content });
         }
@@ -123,7 +123,7 @@ pub(super) fn conversation(turns: &[Turn], caches: Caches) -> Result<Conversatio
     Ok(Conversation { system: writer.blocks(system)?, messages: written })
 }
 
-/// Whether cache marks become cache points.
+/// Whether cache markers become cache points.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Caches {
     Yes,
@@ -149,14 +149,15 @@ impl Writer {
         Ok(blocks)
     }
 
-    /// None for what Bedrock refuses and nobody misses: blank text, and thinking that nobody signed.
+    /// Returns `None` for content that Bedrock rejects and that is safe to drop: blank text, and thinking that Claude
+    /// did not sign.
     fn block<'a>(&mut self, part: &'a Part) -> Result<Option<Block<'a>>, Untranslatable> {
         Ok(Some(match &part.content {
             Content::Text(text) if text.trim().is_empty() => return Ok(None),
             Content::Text(text) => Block::Text(text),
             Content::Image(source) => image(part, source)?,
             Content::Document(document) => self.document(part, document)?,
-            Content::Sound(_) => return Err(refuse(part, "its API does not listen to sound.")),
+            Content::Sound(_) => return Err(refuse(part, "audio input is not supported.")),
             Content::Thinking { signature: None, .. } => return Ok(None),
             Content::Thinking { signature: Some(by), .. } if !is_anthropics(by) => return Ok(None),
             Content::Thinking { text, signature: Some(signature) } => {
@@ -184,12 +185,12 @@ impl Writer {
         let (format, bytes) = match &document.source {
             Source::Base64 { media_type, data } => {
                 let format = files::document_format(media_type).ok_or_else(|| {
-                    refuse(part, &format!("documents of type `{media_type}` cannot be read."))
+                    refuse(part, &format!("documents of type `{media_type}` are not supported."))
                 })?;
                 (format, Cow::Borrowed(data.as_str()))
             }
             Source::Text(text) => ("txt", Cow::Owned(BASE64_STANDARD.encode(text))),
-            Source::Url(_) => return Err(refuse(part, "documents by URL cannot be fetched; send the data.")),
+            Source::Url(_) => return Err(refuse(part, "document URLs are not supported; send the data.")),
         };
         let name = self.names.name(document.title.as_deref());
         Ok(Block::Document { format, name, source: Bytes { bytes } })
@@ -200,16 +201,17 @@ fn image<'a>(part: &Part, source: &'a Source) -> Result<Block<'a>, Untranslatabl
     match source {
         Source::Base64 { media_type, data } => {
             let format = files::image_format(media_type)
-                .ok_or_else(|| refuse(part, &format!("images of type `{media_type}` cannot be read.")))?;
+                .ok_or_else(|| refuse(part, &format!("images of type `{media_type}` are not supported.")))?;
             Ok(Block::Image { format, source: Bytes { bytes: Cow::Borrowed(data) } })
         }
         Source::Url(_) | Source::Text(_) => {
-            Err(refuse(part, "images by URL cannot be fetched; send the data."))
+            Err(refuse(part, "image URLs are not supported; send the data."))
         }
     }
 }
 
-/// A result's own mark, or one inside it, where no block of its own can stand.
+/// The part's cache marker. A marker inside a tool result moves to the result itself, because a result cannot contain a
+/// cache point.
 fn mark(part: &Part) -> Option<&Json> {
     let inside = match &part.content {
         Content::ToolResult { parts, .. } => parts.iter().rev().find_map(|part| part.cache.as_ref()),

@@ -1,6 +1,6 @@
-//! A canonical request for a Converse upstream: everything but the messages.
+//! Encodes a canonical request for a Converse upstream. `encode_message` handles the messages.
 //!
-//! What Converse has no field for goes into `additionalModelRequestFields`, in the words of the model's vendor.
+//! Parameters that Converse lacks go into `additionalModelRequestFields`, in the model vendor's format.
 
 use std::borrow::Cow;
 
@@ -117,7 +117,7 @@ struct Structure<'a> {
 
 #[derive(Serialize)]
 struct WireSchema<'a> {
-    /// As text, not as JSON.
+    /// The schema as a JSON-encoded string.
     schema: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
     name: Option<&'a str>,
@@ -125,7 +125,7 @@ struct WireSchema<'a> {
     description: Option<&'a str>,
 }
 
-/// Vendors' own fields, in their spelling.
+/// Vendor-specific fields, named as each vendor names them.
 #[derive(Default, Serialize)]
 struct Additional<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -176,7 +176,7 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
     let conversation = encode_message::conversation(&request.turns, caches)?;
     let (budget, sampling) = wishes(request, target, family)?;
     let (tool_config, tool_choice) = tools(request, (family, caches))?;
-    // Converse needs no bound, but a budget to think needs one above it.
+    // `maxTokens` is optional in Converse, but a thinking budget requires a larger `maxTokens`.
     let bounded = request.max_output.is_some() || target.output_cap.is_some();
     let budgeted = matches!(budget.mode, Some(ReasoningMode::Budget(_)));
     let body = Body {
@@ -202,7 +202,8 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
     Ok(written(&body))
 }
 
-/// How much to think and how to draw: for Anthropic's models by its rules, for others what needs no rule.
+/// The token budget and sampling parameters. Claude models follow Anthropic's per-model rules; other models get the
+/// generic ones.
 fn wishes(
     request: &Request,
     target: &EncodeTarget<'_>,
@@ -219,7 +220,8 @@ fn wishes(
     Ok((budget, sampling))
 }
 
-/// Converse has no word for "none" and for "one at a time"; Anthropic's models take their own.
+/// Encodes the tools and tool choice. Converse cannot express `none` or disable parallel calls, so Claude models get
+/// Anthropic's `tool_choice` for these.
 fn tools(
     request: &Request,
     (family, caches): (Family, Caches),
@@ -234,7 +236,7 @@ fn tools(
         return Ok((Some(ToolConfig { tools, tool_choice: None }), choice));
     }
     if request.parallel_tool_calls == Some(false) {
-        let why = "the model can't be told to ask for one tool at a time.";
+        let why = "parallel tool calls cannot be disabled.";
         return Err(refuse("parallel_tool_calls", why));
     }
     let choice = match &request.tool_choice {
@@ -259,8 +261,8 @@ fn tool_blocks(tool: &Tool, caches: Caches) -> impl Iterator<Item = WireTool<'_>
     std::iter::once(spec).chain(mark.map(|mark| WireTool::CachePoint(CachePoint::of(mark))))
 }
 
-/// Other vendors' words for how much to think and how to draw. Both are hints, so what a model has no word for is left
-/// out.
+/// The vendor-specific fields for reasoning effort and `top_k`. Both are hints, so they are dropped if the model has no
+/// such field.
 fn additional(request: &Request, top_k: Option<u64>, family: Family) -> Additional<'static> {
     let effort = effort(&request.reasoning);
     match family {
@@ -291,7 +293,7 @@ fn effort(reasoning: &Reasoning) -> Option<Effort> {
     reasoning.effort.or(meant)
 }
 
-/// Nova's `high` refuses a bound on the answer, which budgets need, so `medium` is the most.
+/// Nova's reasoning settings, capped at `medium`. With `high`, Nova rejects the output limit that budgets need.
 fn reasoning_config(effort: Effort) -> Option<ReasoningConfig> {
     let most = match effort {
         Effort::None => return None,
@@ -310,7 +312,7 @@ fn format(format: &OutputFormat) -> Option<TextFormat<'_>> {
     Some(TextFormat { r#type: "json_schema", structure: Structure { json_schema } })
 }
 
-/// The system's text, and what has no field of its own here.
+/// The system prompt, plus an instruction if the request asks for JSON without a schema.
 fn system<'a>(mut system: Vec<Block<'a>>, format: Option<&OutputFormat>) -> Vec<Block<'a>> {
     if matches!(format, Some(OutputFormat::JsonObject)) {
         system.push(Block::Text(ONE_JSON_OBJECT));

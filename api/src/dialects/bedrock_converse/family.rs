@@ -1,25 +1,26 @@
-//! What a model's id at Bedrock tells about fields that only some vendors' models take.
+//! Derives the model family from a Bedrock model ID. The family determines which vendor-specific fields the model
+//! accepts.
 
-/// Whose model it is, as far as requests differ.
+/// A group of models that accept the same request fields.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Family {
-    /// Anthropic's.
+    /// Anthropic models.
     Claude,
-    /// Amazon's that can think.
+    /// Amazon models that support reasoning.
     Nova2,
-    /// Amazon's others.
+    /// Other Amazon Nova models.
     Nova,
-    /// OpenAI's with open weights.
+    /// OpenAI's open-weight models.
     GptOss,
-    /// Any other vendor's.
+    /// Models of any other vendor.
     Other,
-    /// An application's own profile, or an imported model: the id does not tell. It gets what the client says in
-    /// Anthropic's words, since only a client that knows the model would say it.
+    /// An application inference profile or an imported model, whose ID does not name the vendor. Anthropic fields are
+    /// passed on, because only a client that knows the model would send them.
     Untold,
 }
 
 impl Family {
-    /// Ids are `vendor.model-version`, with a region before it, or an ARN that ends in one.
+    /// An ID is `vendor.model-version` with an optional region prefix, or an ARN that ends in such an ID.
     pub(super) fn of(model: &str) -> Self {
         let model = model.to_ascii_lowercase();
         if model.contains("claude") || model.contains("anthropic.") {
@@ -37,7 +38,7 @@ impl Family {
         }
     }
 
-    /// Takes Anthropic's own fields beside Converse's.
+    /// Whether the models accept Anthropic fields in addition to the Converse fields.
     pub(super) const fn takes_anthropics(self) -> bool {
         match self {
             Self::Claude | Self::Untold => true,
@@ -45,7 +46,7 @@ impl Family {
         }
     }
 
-    /// Takes cache points; the others refuse them.
+    /// Whether the models accept cache points. Other models reject them.
     pub(super) const fn caches(self) -> bool {
         match self {
             Self::Claude | Self::Nova2 | Self::Nova | Self::Untold => true,

@@ -1,8 +1,8 @@
-//! Images and documents as Bedrock knows them: by formats of its own, and documents by plain names.
+//! Bedrock's image and document formats, and its rules for document names.
 
 use std::collections::BTreeSet;
 
-/// Media types and Bedrock's words for them; the first of several is the one that is read back.
+/// Media types and their Bedrock formats. A format with several entries decodes to the first.
 const IMAGES: [(&str, &str); 5] = [
     ("image/png", "png"),
     ("image/jpeg", "jpeg"),
@@ -23,10 +23,10 @@ const DOCUMENTS: [(&str, &str); 9] = [
     ("text/markdown", "md"),
 ];
 
-/// The document's name where the client gives none; a neutral one, as Bedrock asks for.
+/// The default document name. Bedrock recommends a neutral name.
 const UNNAMED: &str = "document";
 
-/// Bedrock's bound on a name, with room for a number.
+/// Bedrock's limit on name length, minus space for a numeric suffix.
 const NAME_CHARS: usize = 190;
 
 pub(super) fn image_format(media_type: &str) -> Option<&'static str> {
@@ -53,23 +53,23 @@ fn media_type(known: &[(&'static str, &str)], format: &str) -> Option<&'static s
     known.iter().find(|(_, name)| *name == format).map(|(media_type, _)| *media_type)
 }
 
-/// Names of one request's documents, of which Bedrock takes each once.
+/// The document names used in one request. Bedrock requires them to be unique.
 #[derive(Default)]
 pub(super) struct Names(BTreeSet<String>);
 
 impl Names {
-    /// `title` in the letters that Bedrock takes, told apart from those before.
+    /// Returns a valid, unique name based on `title`.
     pub(super) fn name(&mut self, title: Option<&str>) -> String {
         let plain = plain(title.unwrap_or_default());
         let numbered = (2_u64..).map(|number| format!("{plain} ({number})"));
         let mut names = std::iter::once(plain.clone()).chain(numbered);
-        let name = names.find(|name| !self.0.contains(name)).expect("numbers do not run out");
+        let name = names.find(|name| !self.0.contains(name)).expect("the sequence of suffixes is unbounded");
         self.0.insert(name.clone());
         name
     }
 }
 
-/// Letters and digits, single spaces, hyphens, round and square brackets.
+/// Keeps what Bedrock allows: letters, digits, single spaces, hyphens, parentheses and square brackets.
 fn plain(title: &str) -> String {
     let known = |letter: char| letter.is_ascii_alphanumeric() || "-()[]".contains(letter);
     let replaced: String = title

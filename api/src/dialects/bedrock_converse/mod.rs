@@ -1,7 +1,7 @@
-//! Amazon Bedrock's Converse and ConverseStream, which every vendor's models there speak.
+//! Amazon Bedrock's Converse and ConverseStream APIs, which serve the models of all vendors.
 //!
-//! Bedrock streams in frames of its own; they come here as server-sent events, named as the frames are. No client speaks
-//! this here: what reads requests and writes answers is for the simulated provider and for trying that nothing is lost.
+//! Bedrock's stream frames arrive here converted to server-sent events of the same name. Converse is not a client
+//! format: request decoding and response encoding exist for the simulated provider and the round-trip tests.
 
 mod decode_message;
 mod decode_request;
@@ -19,12 +19,12 @@ pub(crate) use wire::UsageRead;
 use super::Codec;
 use crate::canonical::StopReason;
 
-/// Whether a model can be told to call no tool. Converse itself has no word for it.
+/// Whether the model accepts a tool choice of `none`, which Converse itself cannot express.
 pub(crate) fn can_say_none(model: &str) -> bool {
     family::Family::of(model).takes_anthropics()
 }
 
-/// Bedrock Converse.
+/// The Bedrock Converse codec.
 pub(crate) const CODEC: Codec = Codec {
     decode_request: decode_request::decode,
     encode_request: encode_request::encode,
@@ -34,7 +34,7 @@ pub(crate) const CODEC: Codec = Codec {
     encoder: |_| Box::new(stream_encoder::Encoder::default()),
 };
 
-/// `stopReason` as Bedrock writes it; it has no pauses.
+/// Encodes `stopReason`. Bedrock has no value for a pause.
 const fn stop_word(reason: StopReason) -> &'static str {
     match reason {
         StopReason::EndTurn | StopReason::Pause => "end_turn",
@@ -46,7 +46,8 @@ const fn stop_word(reason: StopReason) -> &'static str {
     }
 }
 
-/// Whether the model did not manage to write an answer (`StopReason` of the API): who is told that it failed tries again.
+/// Whether the stop reason (`StopReason` in the API reference) means that generation failed. It is reported as an error
+/// so that the client retries.
 fn is_failure(word: &str) -> bool {
     matches!(word, "malformed_model_output" | "malformed_tool_use")
 }

@@ -1,4 +1,4 @@
-//! Whole answers.
+//! Decodes and encodes non-streaming Converse responses.
 
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -34,16 +34,16 @@ struct Message<'a> {
 
 pub(super) fn decode(body: &[u8]) -> Result<Reply, Malformed> {
     let answer: Answer<'_> = serde_json::from_slice(body)
-        .map_err(|error| Malformed::new(format!("The upstream's answer is not Converse's: {error}.")))?;
+        .map_err(|error| Malformed::new(format!("Invalid Bedrock Converse response: {error}.")))?;
     let Some(message) = answer.output.and_then(|output| output.message) else {
-        let message = "The upstream's answer is not Converse's: it has no message.";
+        let message = "Invalid Bedrock Converse response: `output.message` is missing.";
         return Err(Malformed::at("output.message", message));
     };
     if let Some(word) = answer.stop_reason.as_ref().filter(|word| is_failure(word)) {
         return Err(Malformed::new(format!("the model failed: {}", &**word)));
     }
     Ok(Reply {
-        // It names neither itself nor the model, nor the time.
+        // A Converse response has no ID, model name or timestamp.
         id: String::new(),
         model: String::new(),
         created_s: 0,
@@ -57,7 +57,7 @@ pub(super) fn decode(body: &[u8]) -> Result<Reply, Malformed> {
     })
 }
 
-/// None for blocks of kinds that no translated request can have asked for.
+/// Returns `None` for block types that a translated request cannot produce.
 fn block(read: BlockRead<'_>) -> Option<Block> {
     let BlockRead { text, reasoning_content, tool_use } = read;
     if let Some(thought) = reasoning_content {
@@ -127,7 +127,7 @@ enum ThoughtWritten<'a> {
     RedactedContent(&'a str),
 }
 
-/// A tool's input; what is no JSON is kept as a text, which is.
+/// A tool's input. Invalid JSON is kept as a JSON string.
 #[derive(Serialize)]
 #[serde(untagged)]
 enum Input<'a> {

@@ -1,5 +1,5 @@
-//! Reads a ConverseStream: `messageStart`, blocks told apart by their index, `messageStop`, and the figures last, in
-//! `metadata`. Unknown events and blocks are skipped.
+//! Decodes a ConverseStream: `messageStart`, indexed content blocks, `messageStop`, and finally `metadata` with the
+//! usage. Unknown events and blocks are skipped.
 
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -15,7 +15,7 @@ use crate::error::{ApiError, ErrorKind, Malformed};
 #[derive(Default)]
 pub(super) struct Decoder {
     started: bool,
-    /// What the model said it failed by. Its figures are still to come.
+    /// A failure reported in `messageStop`. It is emitted after the usage arrives.
     failure: Option<String>,
     calls: OpenCalls,
 }
@@ -38,7 +38,7 @@ impl EventDecoder for Decoder {
     fn decode(&mut self, event: Option<&str>, data: &[u8], out: &mut Vec<Event>) -> Result<(), Malformed> {
         let name = event.unwrap_or_default();
         let read: Read<'_> = serde_json::from_slice(data).map_err(|error| {
-            Malformed::new(format!("The upstream's stream holds no event of ConverseStream: {error}."))
+            Malformed::new(format!("Invalid Bedrock Converse stream event: {error}."))
         })?;
         let block = read.content_block_index.0.unwrap_or(0);
         match name {
@@ -97,7 +97,7 @@ impl Decoder {
     }
 }
 
-/// A piece of the arguments' text, itself written as a JSON text.
+/// A fragment of the tool arguments, which arrives as a JSON string.
 fn fragment(tool: &ToolUseRead<'_>) -> Option<String> {
     let text: Text<'_> = serde_json::from_str(tool.input.map(RawValue::get)?).ok()?;
     said(Some(text))

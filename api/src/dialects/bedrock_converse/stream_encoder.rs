@@ -1,4 +1,4 @@
-//! Writes a ConverseStream, as the events that its frames hold.
+//! Encodes a ConverseStream as server-sent events, one for each frame.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ use crate::error::anthropic_type;
 #[derive(Default)]
 pub(super) struct Encoder {
     started: bool,
-    /// The open block that is no call, and the next block's index.
+    /// The open text or thinking block and its index. `next` is the index of the next block.
     open: Option<(Kind, u64)>,
     next: u64,
     calls: BTreeMap<usize, u64>,
@@ -67,7 +67,7 @@ impl EventEncoder for Encoder {
                     );
                 }
             }
-            // No request for Converse asks for it.
+            // Converse has no logprobs.
             Event::Chosen(_) => {}
             Event::Usage(usage) => self.usage = *usage,
             Event::Stopped(stop) => self.stop = Some(stop.clone()),

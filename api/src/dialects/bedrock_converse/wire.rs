@@ -1,4 +1,4 @@
-//! What answers look like on the wire, whole and streamed: the parts that both share.
+//! Wire types shared by streaming and non-streaming Converse responses.
 
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -6,7 +6,7 @@ use serde_json::value::RawValue;
 use crate::borrowed::{Count, Text};
 use crate::canonical::Usage;
 
-/// A piece of an answer, or the beginning of one in a stream: the member that is there says which.
+/// A content block, or its start or delta in a stream. The field that is present determines the type.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct BlockRead<'a> {
@@ -18,7 +18,7 @@ pub(super) struct BlockRead<'a> {
     pub(super) tool_use: Option<ToolUseRead<'a>>,
 }
 
-/// Whole blocks have `reasoningText`, streams its members.
+/// Reasoning content. A complete block has `reasoningText`; a stream delta has `text` and `signature` directly.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct ThoughtRead<'a> {
@@ -40,7 +40,7 @@ pub(super) struct ReasoningText<'a> {
     pub(super) signature: Option<Text<'a>>,
 }
 
-/// `input` is JSON in a whole block, and a piece of its text in a stream.
+/// A tool call. `input` is JSON in a complete block, and a string fragment in a stream.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct ToolUseRead<'a> {
@@ -63,7 +63,7 @@ pub(crate) struct UsageRead {
     cache_details: Option<Vec<CacheDetail>>,
 }
 
-/// What was written to the cache, by how long it is kept.
+/// Tokens written to the cache, by TTL.
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 struct CacheDetail {
@@ -78,11 +78,11 @@ struct CacheDetailWritten {
     input_tokens: u64,
 }
 
-/// The longer of the two times.
+/// The longer of the two cache TTLs.
 const HOUR: &str = "1h";
 
 impl From<&UsageRead> for Usage {
-    /// `inputTokens` leaves out what was read from or written to the cache.
+    /// `inputTokens` excludes cache reads and cache writes.
     fn from(read: &UsageRead) -> Self {
         let count = |count: Count| count.0.unwrap_or(0);
         let cached_input = count(read.cache_read_input_tokens);
@@ -90,7 +90,7 @@ impl From<&UsageRead> for Usage {
         let uncached = count(read.input_tokens);
         let input = uncached.saturating_add(cached_input).saturating_add(cache_creation_input);
         let output = count(read.output_tokens);
-        // Whether their total counts the cache depends on the model; ours does.
+        // Bedrock's total includes cache tokens only for some models. The canonical total always does.
         let total = count(read.total_tokens).max(input.saturating_add(output));
         let details = read.cache_details.iter().flatten().filter(|detail| detail.ttl == HOUR);
         let hour_cache_input =
@@ -99,7 +99,7 @@ impl From<&UsageRead> for Usage {
     }
 }
 
-/// `usage` as Bedrock writes it.
+/// `usage` in Bedrock's format.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct UsageWritten {
@@ -135,7 +135,7 @@ impl From<Usage> for UsageWritten {
     }
 }
 
-/// How long the model took, which Bedrock's own clients require; nobody has measured it here.
+/// The model's latency. Bedrock's SDKs require the field, but it is not measured here.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Metrics {

@@ -1,4 +1,4 @@
-//! A Cohere client's messages into turns.
+//! Decodes the messages of a Cohere chat request.
 
 use std::borrow::Cow;
 
@@ -23,13 +23,14 @@ fn turn(mut message: Fields<'_>) -> Result<Turn, Untranslatable> {
                 Content::ToolResult { call_id, parts: content(&mut message, part)?, is_error: false };
             (Role::User, vec![plain(result, message.place())])
         }
-        _ => return Err(message.refuse("role", &format!("`{role}` is not a role that can be carried."))),
+        _ => return Err(message.refuse("role", &format!("`{role}` is not a supported role."))),
     };
     message.finish()?;
     Ok(Turn { role, parts })
 }
 
-/// Clients send back the whole message that they got. What it cites is in its text.
+/// Decodes an assistant message. Clients send back the complete message; its citations only annotate the text and are
+/// dropped.
 fn assistant(message: &mut Fields<'_>) -> Result<Vec<Part>, Untranslatable> {
     message.ignore(&["citations"]);
     let plan: Option<String> = message.optional("tool_plan")?;
@@ -52,14 +53,15 @@ fn part(mut fields: Fields<'_>) -> Result<Part, Untranslatable> {
             let document = fields.object("document")?;
             Content::Text(data(document.ok_or_else(|| fields.refuse("document", "it is missing."))?)?.text)
         }
-        _ => return Err(fields.refuse("type", &format!("parts of type `{kind}` cannot be carried."))),
+        _ => return Err(fields.refuse("type", &format!("parts of type `{kind}` are not supported."))),
     };
     let place = fields.place();
     fields.finish()?;
     Ok(plain(content, place))
 }
 
-/// Puts the request's `documents` before what the user said last: they change with each question, and caches go by what is before them.
+/// Inserts `documents` at the start of the last user message. Documents change with each query, so a late position
+/// keeps the cached prompt prefix valid.
 pub(super) fn documents(fields: &mut Fields<'_>, turns: &mut Vec<Turn>) -> Result<(), Untranslatable> {
     let mut documents = Vec::new();
     for (number, document) in (1_u64..).zip(fields.texts_or_objects("documents")?) {
@@ -92,7 +94,7 @@ struct Data {
     title: Option<String>,
 }
 
-/// A document's `data`: models are shown names and values alike, and its id only serves to cite it.
+/// Decodes a document's `data`. The model sees both keys and values. The ID is only for citations and is dropped.
 fn data(mut document: Fields<'_>) -> Result<Data, Untranslatable> {
     document.ignore(&["id"]);
     let json = document.look("data").ok_or_else(|| document.missing("data"))?;

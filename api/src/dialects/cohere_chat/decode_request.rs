@@ -1,4 +1,4 @@
-//! A Cohere client's request into the canonical model: everything but the messages.
+//! Decodes a Cohere chat request into the canonical model. `decode_message` handles the messages.
 
 use std::borrow::Cow;
 
@@ -11,7 +11,7 @@ use crate::dialects::fields::Fields;
 use crate::dialects::{openai_chat, schema};
 use crate::error::Untranslatable;
 
-/// What is said around a prompt by Cohere alone, and whose turn it is there.
+/// Settings for Cohere's request queue and safety preamble.
 const HARMLESS: &[&str] = &["priority", "safety_mode"];
 
 pub(super) fn decode(body: &[u8]) -> Result<Request, Untranslatable> {
@@ -30,7 +30,7 @@ pub(super) fn decode(body: &[u8]) -> Result<Request, Untranslatable> {
         sampling: Sampling {
             temperature: fields.optional("temperature")?,
             top_p: fields.optional("p")?,
-            // 0 is for all of them.
+            // 0 disables top-k sampling.
             top_k: fields.optional("k")?.filter(|k| *k > 0),
             frequency_penalty: fields.optional("frequency_penalty")?,
             presence_penalty: fields.optional("presence_penalty")?,
@@ -57,12 +57,12 @@ pub(super) fn decode(body: &[u8]) -> Result<Request, Untranslatable> {
     Ok(request)
 }
 
-/// Each tool is strict, or none.
+/// Decodes the tools. `strict_tools` applies to all of them.
 fn tools(fields: &mut Fields<'_>) -> Result<Vec<Tool>, Untranslatable> {
     let strict = fields.optional("strict_tools")?.filter(|strict| *strict);
     let tool = |tool: Result<Fields<'_>, Untranslatable>| {
         let mut tool = tool?;
-        tool.only("type", &[r#""function""#], "only tools of type `function` can be carried.")?;
+        tool.only("type", &[r#""function""#], "only tools of type `function` are supported.")?;
         Ok(Tool { strict, ..openai_chat::function(tool)? })
     };
     fields.objects("tools")?.map(tool).collect()
@@ -79,15 +79,15 @@ fn tool_choice(fields: &mut Fields<'_>) -> Result<Option<ToolChoice>, Untranslat
     }
 }
 
-/// Whether Claude takes a budget to think: not where a tool is forced, and not after a call without the thinking that it signed, which
-/// has no place here. An effort is left out by itself where that is so.
+/// Whether Claude would accept a thinking budget. It does not with a forced tool, or after a tool call without its
+/// signed thinking, which Cohere's format cannot hold. An effort is safe there, because the encoder drops it.
 fn may_insist(turns: &[Turn], choice: Option<&ToolChoice>) -> bool {
     let calls = |turn: &Turn| turn.parts.iter().any(|part| matches!(part.content, Content::ToolCall { .. }));
     let last = turns.iter().rfind(|turn| turn.role == Role::Assistant);
     choice != Some(&ToolChoice::Required) && !last.is_some_and(calls)
 }
 
-/// `type` is left out beside a budget in Cohere's own examples.
+/// Decodes `thinking`. Cohere's examples omit `type` when they set a budget.
 fn reasoning(fields: &mut Fields<'_>, may_insist: bool) -> Result<Reasoning, Untranslatable> {
     let Some(mut thinking) = fields.object("thinking")? else { return Ok(Reasoning::default()) };
     let kind: Option<Cow<'_, str>> = thinking.optional("type")?;
@@ -98,21 +98,21 @@ fn reasoning(fields: &mut Fields<'_>, may_insist: bool) -> Result<Reasoning, Unt
         (Some("enabled") | None, Some(tokens)) => (None, Some(Effort::of_budget(tokens))),
         (Some("enabled") | None, None) => (None, Some(Effort::High)),
         (Some(word), _) => {
-            return Err(thinking.refuse("type", &format!("thinking of type `{word}` cannot be carried.")));
+            return Err(thinking.refuse("type", &format!("thinking of type `{word}` is not supported.")));
         }
     };
     thinking.finish()?;
     Ok(Reasoning { mode, effort, display: None })
 }
 
-/// Who says nothing gets none from others; who asks for them would miss them.
+/// Refuses an explicit request for citations. Without one, other providers simply return none.
 fn citations(fields: &mut Fields<'_>) -> Result<(), Untranslatable> {
     let Some(mut options) = fields.object("citation_options")? else { return Ok(()) };
-    options.only("mode", &[r#""OFF""#, r#""DISABLED""#], "only Cohere's own models cite.")?;
+    options.only("mode", &[r#""OFF""#, r#""DISABLED""#], "only Cohere models support citations.")?;
     options.finish()
 }
 
-/// The schema stands in `json_schema`, and in Cohere's guides in `schema`.
+/// Decodes `response_format`. The schema is in `json_schema`, or in `schema` as in Cohere's guides.
 fn format(fields: &mut Fields<'_>) -> Result<Option<OutputFormat>, Untranslatable> {
     let Some(mut format) = fields.object("response_format")? else { return Ok(None) };
     let kind: Cow<'_, str> = format.required("type")?;
@@ -121,11 +121,11 @@ fn format(fields: &mut Fields<'_>) -> Result<Option<OutputFormat>, Untranslatabl
         ("text", _) => None,
         ("json_object", None) => Some(OutputFormat::JsonObject),
         ("json_object", Some(schema)) => {
-            // Elsewhere that can be asked for only where it leaves nothing open.
+            // Other providers reject strict mode unless the schema is closed.
             let strict = Some(schema::is_closed(&schema));
             Some(OutputFormat::JsonSchema(JsonSchema { name: None, description: None, schema, strict }))
         }
-        _ => return Err(format.refuse("type", &format!("`{kind}` is not a format that can be carried."))),
+        _ => return Err(format.refuse("type", &format!("`{kind}` is not a supported format."))),
     };
     format.finish()?;
     Ok(read)

@@ -1,4 +1,5 @@
-//! Turns for a Cohere upstream: OpenAI's messages, but for what an assistant thought before it called tools.
+//! Encodes turns for a Cohere upstream. Messages have OpenAI's format, except that thinking before tool calls becomes
+//! `tool_plan`.
 
 use std::borrow::Cow;
 
@@ -33,7 +34,7 @@ pub(super) fn messages(turns: &[Turn]) -> Result<Vec<Message<'_>>, Untranslatabl
     Ok(messages.into_iter().map(message).collect())
 }
 
-/// What was thought before a text is over with it: Cohere's own examples send back plans alone.
+/// Keeps thinking only if it led to tool calls. Cohere's examples send back only tool plans.
 fn message(message: openai_chat::Message<'_>) -> Message<'_> {
     use openai_chat::Message::{Assistant, System, Tool, User};
     match message {
@@ -45,17 +46,17 @@ fn message(message: openai_chat::Message<'_>) -> Message<'_> {
     }
 }
 
-/// It takes texts, and images from users.
+/// Refuses parts that Cohere does not accept. It accepts text, and images in user messages.
 fn can_be_read(role: Role, parts: &[Part]) -> Result<(), Untranslatable> {
     for part in parts {
         match &part.content {
             Content::Image(_) if role == Role::System => {
-                return Err(refuse(part, "a system prompt is text only."));
+                return Err(refuse(part, "a system prompt must be text only."));
             }
             Content::Document(Document { source: Source::Base64 { .. } | Source::Url(_), .. }) => {
-                return Err(refuse(part, "its API reads no files; send the text."));
+                return Err(refuse(part, "files are not supported; send the text."));
             }
-            Content::Sound(_) => return Err(refuse(part, "its API does not listen to sound.")),
+            Content::Sound(_) => return Err(refuse(part, "audio input is not supported.")),
             Content::ToolResult { parts, .. } => can_be_read(role, parts)?,
             Content::Text(_)
             | Content::Image(_)

@@ -1,4 +1,4 @@
-//! A canonical request for a Cohere upstream: everything but the messages.
+//! Encodes a canonical request for a Cohere upstream. `encode_message` handles the messages.
 
 use std::borrow::Cow;
 
@@ -13,13 +13,13 @@ use crate::dialects::openai_chat::max_output;
 use crate::dialects::{EncodeTarget, image_output, schema, written};
 use crate::error::Untranslatable;
 
-/// What Cohere takes at most of wishes how to draw; they are hints, so what is beyond is the nearest that is taken.
+/// Cohere's ranges for sampling parameters. The parameters are hints, so values outside a range are clamped.
 const MAX_TEMPERATURE: f64 = 1.0;
 const MAX_K: u64 = 500;
 const MIN_P: f64 = 0.01;
 const MAX_P: f64 = 0.99;
 
-/// How models are called that can't be asked to think, or not to: <https://docs.cohere.com/docs/models>.
+/// Name prefixes of models that do not accept `thinking`: <https://docs.cohere.com/docs/models>.
 const NEVER_THINK: [&str; 7] = [
     "command-r",
     "command-a-03-2025",
@@ -98,7 +98,7 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
     image_output::refuse(request)?;
     if let Some(wish) = request.likelihoods.as_ref().filter(|wish| wish.others > 0) {
         let place = &wish.place;
-        let why = "log probabilities are available of the chosen tokens only.";
+        let why = "log probabilities are available only for the chosen tokens.";
         let message = format!("`{place}` cannot be translated for this model: {why}");
         return Err(Untranslatable::at(place.to_string(), message));
     }
@@ -118,7 +118,7 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
         presence_penalty: presence_penalty.map(penalty),
         seed: seed.filter(|seed| *seed >= 0),
         stop_sequences: &request.stop,
-        // It holds for all of them.
+        // `strict_tools` applies to all tools.
         strict_tools: !tools.is_empty() && tools.iter().all(|tool| tool.strict == Some(true)),
         tools: tools.into_iter().map(tool).collect(),
         tool_choice,
@@ -129,7 +129,8 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
     Ok(written(&body))
 }
 
-/// The tools that are told of, and the choice among them. One can't be named, so one that must be called is the only one.
+/// The tools to send and the tool choice. Cohere cannot force a tool by name, so a forced tool is sent as the only
+/// tool.
 fn tools(request: &Request) -> (Vec<&Tool>, Option<&'static str>) {
     let is_chosen = |tool: &&Tool| match &request.tool_choice {
         Some(ToolChoice::Named(name)) => tool.name == *name,
@@ -157,8 +158,8 @@ fn can_think(model: &str) -> bool {
     !matches!(model, "command" | "command-a") && !NEVER_THINK.iter().any(|name| model.starts_with(name))
 }
 
-/// Models that think do so without bound unless they are told otherwise. Thoughts count towards the bound on output, of which they get at
-/// most half where the client chose no number itself.
+/// Encodes `thinking`, which is unlimited by default. Thinking counts towards the output limit and gets at most half of
+/// it, unless the client set a budget.
 fn thinking(reasoning: &Reasoning, bound: Option<u64>) -> Option<Thinking> {
     let most = bound.unwrap_or(u64::MAX);
     let token_budget = match (reasoning.mode, reasoning.effort) {
@@ -170,7 +171,7 @@ fn thinking(reasoning: &Reasoning, bound: Option<u64>) -> Option<Thinking> {
         (_, Some(effort)) if effort < Effort::High => Some(budget_of_effort(effort).min(most / 2)),
         (Some(ReasoningMode::Adaptive) | None, _) => None,
     };
-    // It must be positive.
+    // The budget must be positive.
     Some(Thinking { r#type: "enabled", token_budget: token_budget.map(|tokens| tokens.max(1)) })
 }
 

@@ -1,13 +1,15 @@
-//! Cohere's chat (`/v2/chat`), as client format and as upstream format: OpenAI's messages and tools with words of its own around them.
+//! Cohere's chat API (`/v2/chat`), as a client format and as an upstream format. It uses OpenAI's messages and tools,
+//! with its own fields around them.
 //!
-//! | its own | here |
+//! | Cohere field | meaning |
 //! | --- | --- |
-//! | `tool_plan` of a message | the thinking that led to its calls; thinking before a text stands in `content` |
-//! | `documents` | texts that stand before the last question |
-//! | `thinking` | on and off, as `reasoning_effort` of Cohere's own OpenAI-compatible endpoint (`high`, `none`), with a budget in between |
-//! | `finish_reason` | it has no word for an answer that was declined: its own models decline in words, and end as usual |
+//! | `tool_plan` of a message | the thinking that led to its tool calls; thinking before text is in `content` |
+//! | `documents` | text placed before the last user message |
+//! | `thinking` | on or off, like `reasoning_effort` (`high`, `none`) at Cohere's OpenAI-compatible endpoint; a budget for the levels between |
+//! | `finish_reason` | has no value for a refusal: Cohere's models refuse in the text and finish normally |
 //!
-//! The shapes are those of the package `cohere` (`types/`), ranges and rules those of its descriptions and of <https://docs.cohere.com>.
+//! Types follow the `cohere` package (`types/`). Ranges and rules follow its descriptions and
+//! <https://docs.cohere.com>.
 
 mod decode_message;
 mod decode_request;
@@ -24,7 +26,7 @@ use super::Codec;
 use crate::canonical::StopReason;
 use crate::error::ErrorKind;
 
-/// Cohere's v2 chat.
+/// The Cohere v2 chat codec.
 pub(crate) const CODEC: Codec = Codec {
     decode_request: decode_request::decode,
     encode_request: encode_request::encode,
@@ -34,7 +36,7 @@ pub(crate) const CODEC: Codec = Codec {
     encoder: |_| Box::new(stream_encoder::Encoder::default()),
 };
 
-/// `finish_reason` as Cohere writes it.
+/// Encodes `finish_reason`.
 const fn finish_reason(reason: StopReason) -> &'static str {
     match reason {
         StopReason::EndTurn | StopReason::Refusal | StopReason::Pause => "COMPLETE",
@@ -44,7 +46,7 @@ const fn finish_reason(reason: StopReason) -> &'static str {
     }
 }
 
-/// A word of a later version still says that the answer ended.
+/// Decodes `finish_reason`. An unknown value from a later API version is treated as a normal end.
 fn stop_reason(finish_reason: &str) -> StopReason {
     match finish_reason {
         "STOP_SEQUENCE" => StopReason::StopSequence,
@@ -54,7 +56,7 @@ fn stop_reason(finish_reason: &str) -> StopReason {
     }
 }
 
-/// Ends that are none: the model did not manage to answer.
+/// The error kind, if `finish_reason` means that generation failed.
 fn failure(finish_reason: &str) -> Option<ErrorKind> {
     match finish_reason {
         "ERROR" => Some(ErrorKind::Upstream),

@@ -1,4 +1,4 @@
-//! Whole answers.
+//! Decodes and encodes non-streaming Cohere chat responses.
 
 use serde::{Deserialize, Serialize};
 
@@ -36,14 +36,14 @@ struct Message<'a> {
 
 pub(super) fn decode(body: &[u8]) -> Result<Reply, Malformed> {
     let answer: Answer<'_> = serde_json::from_slice(body).map_err(|error| {
-        Malformed::new(format!("The upstream's answer is not one of Cohere's chat: {error}."))
+        Malformed::new(format!("Invalid Cohere chat response: {error}."))
     })?;
     let Some(message) = answer.message else {
-        let message = "The upstream's answer is not one of Cohere's chat: it has no message.";
+        let message = "Invalid Cohere chat response: `message` is missing.";
         return Err(Malformed::at("message", message));
     };
     if failure(&answer.finish_reason).is_some() {
-        let message = format!("The upstream's model did not manage to answer: {}.", &*answer.finish_reason);
+        let message = format!("The model failed to generate a response: {}.", &*answer.finish_reason);
         return Err(Malformed::at("finish_reason", message));
     }
     let blocks = blocks(message, &mut CallIds::of(&answer.id, 0));
@@ -51,7 +51,7 @@ pub(super) fn decode(body: &[u8]) -> Result<Reply, Malformed> {
     let asked = if asked { ToolsAsked::Some } else { ToolsAsked::None };
     Ok(Reply {
         id: answer.id.0.into_owned(),
-        // It names neither the model nor the time.
+        // A Cohere response has no model name or timestamp.
         model: String::new(),
         created_s: 0,
         blocks,
@@ -118,7 +118,8 @@ pub(super) fn encode(reply: &Reply) -> Vec<u8> {
     writer::written(&answer)
 }
 
-/// Clients send a plan back with the calls that it led to, other thinking not. There is no place for signatures.
+/// Thinking before tool calls becomes `tool_plan`, the only thinking that clients send back. The format has no field
+/// for signatures.
 fn message(blocks: &[Block]) -> MessageWritten<'_> {
     let mut message = MessageWritten { role: "assistant", ..MessageWritten::default() };
     let calls = blocks.iter().any(|block| matches!(block, Block::ToolCall { .. }));

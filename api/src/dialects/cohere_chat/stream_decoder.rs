@@ -1,4 +1,4 @@
-//! Reads a stream of Cohere's chat. Citations and unknown events are skipped.
+//! Decodes a Cohere chat stream. Citations and unknown events are skipped.
 
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -28,14 +28,14 @@ struct Read<'a> {
     id: Text<'a>,
     #[serde(default)]
     index: Count,
-    /// Each kind of event has its own.
+    /// The shape depends on the event type.
     #[serde(borrow)]
     delta: Option<&'a RawValue>,
     #[serde(borrow)]
     logprobs: Option<LogprobsRead<'a>>,
 }
 
-/// Of all events but the first, which has lists where these have one.
+/// The delta of a content or tool call event. `message-start` differs: it has lists in place of single values.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Delta<'a> {
@@ -65,7 +65,7 @@ struct Piece<'a> {
 
 impl EventDecoder for Decoder {
     fn decode(&mut self, event: Option<&str>, data: &[u8], out: &mut Vec<Event>) -> Result<(), Malformed> {
-        // The official clients know this end, too; the last event was before it.
+        // The official clients also accept this terminator after the last event.
         if data.trim_ascii() == b"[DONE]" {
             return Ok(());
         }
@@ -133,5 +133,5 @@ fn delta<'a, T: Default + Deserialize<'a>>(raw: Option<&'a RawValue>) -> Result<
 }
 
 fn malformed(error: &serde_json::Error) -> Malformed {
-    Malformed::new(format!("The upstream's stream holds no event of Cohere's chat: {error}."))
+    Malformed::new(format!("Invalid Cohere chat stream event: {error}."))
 }

@@ -1,4 +1,5 @@
-//! Writes a stream of Cohere's chat. A block is over before the next begins: its clients add what comes to the last call.
+//! Encodes a Cohere chat stream. Each block ends before the next starts, because clients append arguments to the latest
+//! tool call.
 
 use serde::Serialize;
 use serde_json::json;
@@ -13,7 +14,7 @@ use crate::dialects::writer::write_event;
 pub(super) struct Encoder {
     started: bool,
     open: Option<(Kind, usize)>,
-    /// The next content's index; calls have their own.
+    /// The index of the next content block. Tool calls are indexed separately.
     next: usize,
     in_turn: InTurn,
     tools: ToolsAsked,
@@ -29,7 +30,7 @@ enum Kind {
 }
 
 impl Kind {
-    /// The events with which such a block begins and ends.
+    /// The names of the events that start and end a block of this kind.
     const fn borders(self) -> [&'static str; 2] {
         match self {
             Self::Text | Self::Thinking => ["content-start", "content-end"],
@@ -38,7 +39,7 @@ impl Kind {
     }
 }
 
-/// Everything but the last event.
+/// Any event except `message-end`.
 #[derive(Serialize)]
 struct Written<'a> {
     r#type: &'static str,
@@ -101,13 +102,13 @@ impl Encoder {
             Event::Text(text) => self.piece(Kind::Text, text, None, out),
             Event::Image(image) => self.content(&Event::Text(image.markdown()), out),
             Event::Thinking(text) => self.piece(Kind::Thinking, text, None, out),
-            // They belong to a text that was said already.
+            // These logprobs belong to text that was already sent.
             Event::Chosen(chosen) => {
                 for chosen in chosen {
                     self.piece(Kind::Text, "", Some(chosen.into()), out);
                 }
             }
-            // What follows is another thought.
+            // A signature ends the thinking block.
             Event::Signature(_) if self.open.is_some_and(|(kind, _)| kind == Kind::Thinking) => {
                 self.close(out);
             }

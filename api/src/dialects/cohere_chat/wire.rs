@@ -1,4 +1,4 @@
-//! What answers look like on the wire, whole and streamed: the parts that both share.
+//! Wire types shared by streaming and non-streaming Cohere chat responses.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,7 +7,7 @@ use crate::borrowed::{Count, Text};
 use crate::canonical::{Chosen, Likely, StopReason, Usage};
 use crate::error::ErrorKind;
 
-/// What the model read and wrote, and what of it is billed.
+/// The tokens that the model processed, and the tokens that are billed.
 #[derive(Clone, Copy, Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct UsageRead {
@@ -24,7 +24,7 @@ struct Tokens {
 }
 
 impl From<UsageRead> for Usage {
-    /// Billed units come first: what Cohere itself writes around a prompt is read by the model, and costs nothing.
+    /// Prefers billed units, because the tokens that Cohere adds around a prompt are free.
     fn from(read: UsageRead) -> Self {
         let [billed, all] = [read.billed_units, read.tokens].map(Option::unwrap_or_default);
         let count = |billed: Count, all: Count| billed.0.or(all.0).unwrap_or(0);
@@ -32,7 +32,7 @@ impl From<UsageRead> for Usage {
         let output = count(billed.output_tokens, all.output_tokens);
         Self {
             input,
-            // They are a part of all tokens, which may be more than are billed.
+            // Cached tokens are a subset of all tokens, so they can exceed the billed input.
             cached_input: read.cached_tokens.0.unwrap_or(0).min(input),
             output,
             total: input.saturating_add(output),
@@ -61,7 +61,7 @@ impl From<Usage> for UsageWritten {
     }
 }
 
-/// How likely a piece of the text was, which may be several tokens.
+/// The logprobs of a text chunk, which can span several tokens.
 #[derive(Deserialize)]
 pub(super) struct LogprobsRead<'a> {
     #[serde(borrow, default)]
@@ -79,7 +79,7 @@ impl From<LogprobsRead<'_>> for Chosen {
 #[derive(Serialize)]
 pub(super) struct LogprobsWritten<'a> {
     text: &'a str,
-    /// Numbers of another vendor's vocabulary would mislead.
+    /// Always empty, because token IDs from another vendor's vocabulary would be misleading.
     token_ids: [u32; 0],
     logprobs: [f64; 1],
 }
@@ -90,7 +90,7 @@ impl<'a> From<&'a Chosen> for LogprobsWritten<'a> {
     }
 }
 
-/// The last event of a stream: why the answer ended, and what it cost.
+/// The last event of a stream, with the finish reason and usage.
 #[derive(Serialize)]
 pub(crate) struct EndWritten<'a> {
     r#type: &'static str,
@@ -114,7 +114,7 @@ impl<'a> EndWritten<'a> {
         Self::of(EndDelta { error: None, finish_reason: finish_reason(reason), usage })
     }
 
-    /// It has no event for errors alone.
+    /// Reports an error in the last event. Cohere has no separate error event.
     pub(crate) const fn failed(message: &'a str, kind: ErrorKind) -> Self {
         let finish_reason = if matches!(kind, ErrorKind::Timeout) { "TIMEOUT" } else { "ERROR" };
         Self::of(EndDelta { error: Some(message), finish_reason, usage: None })
@@ -125,7 +125,7 @@ impl<'a> EndWritten<'a> {
     }
 }
 
-/// The same, read.
+/// The `delta` of an upstream's `message-end` event.
 #[derive(Default, Deserialize)]
 pub(crate) struct End<'a> {
     #[serde(borrow)]
@@ -140,10 +140,10 @@ impl End<'_> {
         self.finish_reason.as_deref().unwrap_or_default()
     }
 
-    /// What went wrong, if the answer did not end but fail.
+    /// The error kind and message, if generation failed.
     pub(crate) fn failure(&self) -> Option<(ErrorKind, &str)> {
         let said = self.error.as_deref().filter(|error| !error.is_empty());
         let kind = failure(self.finish_reason()).or(said.map(|_| ErrorKind::Upstream))?;
-        Some((kind, said.unwrap_or("the model did not manage to answer")))
+        Some((kind, said.unwrap_or("the model failed to generate a response")))
     }
 }

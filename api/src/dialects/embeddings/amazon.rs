@@ -1,4 +1,4 @@
-//! Models at Amazon Bedrock, called as each vendor has it (InvokeModel): Amazon's Titan, and Cohere's.
+//! Embedding models on Amazon Bedrock: Amazon Titan and Cohere. InvokeModel uses each vendor's own format.
 
 use std::borrow::Cow;
 
@@ -13,7 +13,7 @@ use crate::error::{Malformed, Untranslatable};
 
 pub(crate) const CODEC: Codec = Codec { encode_request, decode_reply, takes };
 
-/// Whose words a model is spoken to in.
+/// The vendor whose request format a model uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Vendor {
     Titan,
@@ -21,7 +21,7 @@ pub(super) enum Vendor {
 }
 
 impl Vendor {
-    /// None: the name does not tell, or tells of another one.
+    /// Returns `None` if the model name matches neither vendor.
     pub(super) fn of(model: &str) -> Option<Self> {
         if model.contains("titan-embed") {
             Some(Self::Titan)
@@ -45,13 +45,13 @@ fn encode_request(request: &Request, target: &Target<'_>) -> Result<Vec<u8>, Unt
         Some(Vendor::Titan) => titan(request, target.model),
         Some(Vendor::Cohere) => {
             let mut body = Draft::read(cohere::encode_request(request, target)?.into());
-            body.remove("model"); // The path names it.
+            body.remove("model"); // The model is in the URL path.
             Ok(body.finish().concat().into())
         }
         None => Err(Untranslatable::at(
             "model",
             format!(
-                "the model {} at Amazon Bedrock makes no embeddings that can be asked for: its name must hold \
+                "the Amazon Bedrock model {} is not a supported embedding model: its name must contain \
                  `titan-embed` or `cohere.embed`",
                 target.model
             ),
@@ -61,7 +61,7 @@ fn encode_request(request: &Request, target: &Target<'_>) -> Result<Vec<u8>, Unt
 
 fn titan(request: &Request, model: &str) -> Result<Vec<u8>, Untranslatable> {
     let [text] = request.texts.as_slice() else {
-        return Err(Untranslatable::at("input", "`input` must be one text: this model takes no more."));
+        return Err(Untranslatable::at("input", "`input` must be a single string for this model."));
     };
     let mut body = json!({"inputText": text});
     match request.dimensions {

@@ -1,4 +1,4 @@
-//! Cohere's: `POST /v2/embed`, and the same body for its models at Amazon Bedrock.
+//! Cohere embeddings: `POST /v2/embed`. Cohere models on Amazon Bedrock use the same body.
 
 use std::borrow::Cow;
 
@@ -12,13 +12,13 @@ use crate::error::{Malformed, Untranslatable};
 
 pub(crate) const CODEC: Codec = Codec { encode_request, decode_reply, takes: |_| TAKES };
 
-/// At home and at Amazon.
+/// The same limit applies at Cohere and on Amazon Bedrock.
 pub(super) const TAKES: Batch = Batch::of(96);
 
-/// Cohere wants to know what vectors are for. OpenAI's clients can't say: what is stored is embedded more often than asked.
+/// Cohere requires `input_type`, which OpenAI's API lacks. Documents are embedded more often than queries.
 const USUAL_PURPOSE: &str = "search_document";
 
-/// The first models with vectors of one length.
+/// Model versions whose vectors have a fixed number of dimensions.
 const OF_ONE_LENGTH: [&str; 2] = ["-v2", "-v3"];
 
 pub(super) fn encode_request(request: &Request, target: &Target<'_>) -> Result<Vec<u8>, Untranslatable> {
@@ -45,9 +45,9 @@ pub(super) fn encode_request(request: &Request, target: &Target<'_>) -> Result<V
     Ok(body.to_string().into_bytes())
 }
 
-/// A model whose vectors have one length.
+/// The error for setting `dimensions` on a model with fixed dimensions.
 pub(super) fn no_dimensions(model: &str) -> Untranslatable {
-    let message = format!("`dimensions` cannot be chosen: vectors of the model {model} have one length.");
+    let message = format!("`dimensions` is not supported: the model {model} has a fixed vector size.");
     Untranslatable::at("dimensions", message)
 }
 

@@ -1,5 +1,5 @@
-//! Google's: `:predict` for the older models at Vertex AI, `:embedContent` for the others there, and
-//! `:batchEmbedContents` for all of them at the Gemini API.
+//! Google embeddings. Vertex AI uses `:predict` for older models and `:embedContent` for the others. The Gemini API
+//! uses `:batchEmbedContents` for all models.
 
 use std::borrow::Cow;
 
@@ -13,20 +13,20 @@ use crate::error::{Malformed, Untranslatable};
 
 pub(crate) const CODEC: Codec = Codec { encode_request, decode_reply, takes };
 
-/// Rounding moves a vector's length by less.
+/// A vector whose norm is this close to 1 is already normalized, apart from rounding.
 const CLOSE_TO_ONE: f64 = 1e-3;
 
-/// Where models are called.
+/// The Google API that serves the model.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Api {
-    /// In a project, or by its express mode.
+    /// Vertex AI, with a project or in express mode.
     #[default]
     Vertex,
-    /// By a key alone.
+    /// The Gemini API, which needs only an API key.
     Gemini,
 }
 
-/// The call that a model answers.
+/// The API method that a model supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Call {
     Predict,
@@ -39,13 +39,13 @@ impl Call {
         let is_newer = model.starts_with("gemini-") && !model.starts_with("gemini-embedding-001");
         match api {
             Api::Gemini => Self::BatchEmbedContents,
-            // Models of others that Google serves are called as its own newer ones are.
+            // Third-party models on Vertex AI use the same method as Google's newer models.
             Api::Vertex if is_newer || model.ends_with("-maas") => Self::EmbedContent,
             Api::Vertex => Self::Predict,
         }
     }
 
-    /// As it stands in a path.
+    /// The method's name in the URL path.
     pub(crate) const fn verb(self) -> &'static str {
         match self {
             Self::Predict => "predict",
@@ -80,7 +80,7 @@ fn encode_request(request: &Request, target: &Target<'_>) -> Result<Vec<u8>, Unt
             let [text] = request.texts.as_slice() else {
                 return Err(Untranslatable::at(
                     "input",
-                    "`input` must be one text: this model takes no more.",
+                    "`input` must be a single string for this model.",
                 ));
             };
             let config = said(json!({}), "taskType", task);
@@ -98,7 +98,7 @@ fn encode_request(request: &Request, target: &Target<'_>) -> Result<Vec<u8>, Unt
     Ok(body.to_string().into_bytes())
 }
 
-/// `object` with one more member, if there is something to say.
+/// Sets `member` on `object` if `value` is present.
 fn said(mut object: Value, member: &str, value: Option<impl Into<Value>>) -> Value {
     if let Some(value) = value {
         object[member] = value.into();
@@ -158,15 +158,15 @@ fn decode_reply(body: &[u8]) -> Result<Reply<'_>, Malformed> {
     })
 }
 
-/// Google's guide to embeddings: vectors of `gemini-embedding-001` that were cut to fewer than 3,072 numbers are not of length one,
-/// which those who compare them by their product count on.
+/// Normalizes a vector to unit length, which dot-product similarity requires. `gemini-embedding-001` does not normalize
+/// vectors truncated below 3,072 dimensions (Google's embeddings guide).
 fn of_length_one(vector: &RawValue) -> Cow<'_, RawValue> {
     let numbers: Vec<f64> = serde_json::from_str(vector.get()).unwrap_or_default();
     let length = numbers.iter().map(|number| number * number).sum::<f64>().sqrt();
     if length <= 0.0 || (length - 1.0).abs() < CLOSE_TO_ONE {
         return Cow::Borrowed(vector);
     }
-    #[expect(clippy::cast_possible_truncation, reason = "they have no more digits")]
+    #[expect(clippy::cast_possible_truncation, reason = "embeddings have only f32 precision")]
     let numbers: Vec<f32> = numbers.into_iter().map(|number| (number / length) as f32).collect();
     serde_json::value::to_raw_value(&numbers).map_or(Cow::Borrowed(vector), Cow::Owned)
 }

@@ -1,20 +1,21 @@
-//! Embeddings between formats: what a client of OpenAI's endpoint asks, in the words of providers that have others.
+//! Translates OpenAI embedding requests for providers that use other formats.
 //!
 //! ```text
 //! client body ─ openai::decode_request ─▶ Request ─ Codec::encode_request ─▶ upstream body
 //! client body ◀─ openai::encode_reply ─── Reply ◀─── Codec::decode_reply ──── upstream body
 //! ```
 //!
-//! It stands beside the chat formats, with a small model of its own: nothing is said here but texts and vectors. Vectors are
-//! carried as the provider wrote them, and are read only for a client that wants them as bytes, as the official ones do.
+//! Embeddings have their own small canonical model of texts and vectors, separate from the chat model. Vectors are
+//! passed on as raw JSON. They are parsed only to normalize them, or for a client that requests base64, as the official
+//! SDKs do.
 //!
-//! | the client sends | Google | Titan at Amazon | Cohere, there and at home |
+//! | client field | Google | Amazon Titan | Cohere, also on Bedrock |
 //! | --- | --- | --- | --- |
-//! | `input`: a text or several | `content` | `inputText` | `texts` |
-//! | `input` in tokens | refused | refused | refused |
-//! | `dimensions` | `outputDimensionality` | `dimensions`; refused by version 1 | `output_dimension`; refused before version 4 |
-//! | `input_type`, `task_type` (Cohere's or Google's words for what vectors are for; OpenAI has none) | `taskType` | dropped: it knows no difference | `input_type`; without one `search_document` |
-//! | `encoding_format` | floats, and bytes of them here | the same | the same |
+//! | `input`: a string or a list of strings | `content` | `inputText` | `texts` |
+//! | `input` as token IDs | refused | refused | refused |
+//! | `dimensions` | `outputDimensionality` | `dimensions`; refused for version 1 | `output_dimension`; refused before version 4 |
+//! | `input_type`, `task_type` (Cohere's or Google's name for the intended use; OpenAI has none) | `taskType` | dropped: Titan makes no distinction | `input_type`; default `search_document` |
+//! | `encoding_format` | floats are requested; the gateway encodes base64 | the same | the same |
 //! | `user` | dropped: a hint | dropped | dropped |
 //! | any other field | refused, with its path | refused | refused |
 
@@ -29,69 +30,69 @@ use serde_json::value::RawValue;
 
 use crate::error::{Malformed, Untranslatable};
 
-/// How an upstream's format is written and read.
+/// Encodes requests and decodes responses in one upstream format.
 pub(crate) struct Codec {
-    /// What this format, or the model, cannot carry is refused here.
+    /// Refuses anything that the format or the model does not support.
     pub(crate) encode_request: fn(&Request, &Target<'_>) -> Result<Vec<u8>, Untranslatable>,
     pub(crate) decode_reply: for<'a> fn(&'a [u8]) -> Result<Reply<'a>, Malformed>,
-    /// How much one call takes.
+    /// The size limit of one upstream request.
     pub(crate) takes: fn(&Target<'_>) -> Batch,
 }
 
-/// The most that one call takes.
+/// The size limit of one upstream request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Batch {
     pub(crate) texts: usize,
-    /// Of all its texts together.
+    /// The total over all texts.
     pub(crate) tokens: usize,
 }
 
 impl Batch {
-    /// So many texts, however long.
+    /// A limit on the number of texts only.
     const fn of(texts: usize) -> Self {
         Self { texts, tokens: usize::MAX }
     }
 }
 
-/// Whom the request is for.
+/// The upstream that a request is encoded for.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Target<'a> {
-    /// The upstream's name of the model.
+    /// The upstream's name for the model.
     pub(crate) model: &'a str,
-    /// Which of Google's two APIs it is, if it is one.
+    /// Used only if the upstream is Google.
     pub(crate) google: google::Api,
 }
 
-/// What a client wants to have as vectors.
+/// A canonical embedding request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Request {
     pub(crate) texts: Vec<String>,
     pub(crate) dimensions: Option<u64>,
-    /// What the vectors are for, in the client's word.
+    /// The intended use of the vectors, as the client named it.
     pub(crate) purpose: Option<String>,
     pub(crate) encoding: Encoding,
 }
 
-/// How a client wants a vector.
+/// The vector encoding that the client requested.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Encoding {
     /// A list of numbers.
     #[default]
     Floats,
-    /// Four bytes a number, the lowest first, in base64.
+    /// Little-endian `f32` values in base64.
     Base64,
 }
 
-/// The vectors, in the order of the texts.
+/// A canonical embedding response. The vectors are in the order of the input texts.
 #[derive(Debug)]
 pub(crate) struct Reply<'a> {
-    /// Lists of numbers, as the provider wrote them, but for those that it did not make unit vectors.
+    /// JSON arrays as the provider sent them, unless they had to be normalized.
     pub(crate) vectors: Vec<Cow<'a, RawValue>>,
-    /// By the provider's count.
+    /// As reported by the provider.
     pub(crate) input_tokens: Option<u64>,
 }
 
-/// What vectors are for, in Cohere's word and in Google's.
+/// The input types, as Cohere and Google name them.
 const PURPOSES: [(&str, &str); 4] = [
     ("search_document", "RETRIEVAL_DOCUMENT"),
     ("search_query", "RETRIEVAL_QUERY"),
@@ -99,7 +100,7 @@ const PURPOSES: [(&str, &str); 4] = [
     ("clustering", "CLUSTERING"),
 ];
 
-/// Both words for what `purpose` names.
+/// Looks up an input type by either name and returns both.
 fn purpose(word: &str) -> Option<(&'static str, &'static str)> {
     PURPOSES.into_iter().find(|(of_cohere, of_google)| {
         word.eq_ignore_ascii_case(of_cohere) || word.eq_ignore_ascii_case(of_google)
@@ -107,5 +108,5 @@ fn purpose(word: &str) -> Option<(&'static str, &'static str)> {
 }
 
 fn unread(error: &serde_json::Error) -> Malformed {
-    Malformed::new(format!("the upstream's answer holds no vectors that can be read: {error}"))
+    Malformed::new(format!("invalid embeddings response: {error}"))
 }

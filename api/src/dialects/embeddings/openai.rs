@@ -1,4 +1,4 @@
-//! The client's side: `POST /v1/embeddings`.
+//! The client format for embeddings: OpenAI's `POST /v1/embeddings`.
 
 use std::fmt::Write as _;
 
@@ -10,10 +10,10 @@ use super::super::fields::Fields;
 use super::{Batch, Encoding, Reply, Request};
 use crate::error::{Malformed, Untranslatable};
 
-/// What OpenAI takes at once.
+/// OpenAI's limit for one request.
 pub(crate) const TAKES: Batch = Batch { texts: 2_048, tokens: 300_000 };
 
-/// Reads a client's request.
+/// Decodes a client's request.
 pub(crate) fn decode_request(body: &[u8]) -> Result<Request, Untranslatable> {
     let mut fields = Fields::of_body(body)?;
     fields.ignore(&["model", "user"]);
@@ -25,7 +25,7 @@ pub(crate) fn decode_request(body: &[u8]) -> Result<Request, Untranslatable> {
         None | Some("float") => Encoding::Floats,
         Some("base64") => Encoding::Base64,
         Some(other) => {
-            let why = format!("vectors come as `float` or `base64`, not as `{other}`.");
+            let why = format!("it must be `float` or `base64`, not `{other}`.");
             return Err(fields.refuse("encoding_format", &why));
         }
     };
@@ -40,10 +40,10 @@ fn texts(input: &str) -> Result<Vec<String>, Untranslatable> {
         return Ok(vec![text(input, "input".to_owned())?]);
     }
     let several: Vec<&RawValue> = serde_json::from_str(input)
-        .map_err(|error| Untranslatable::at("input", format!("`input` cannot be read: {error}.")))?;
+        .map_err(|error| Untranslatable::at("input", format!("`input` is invalid: {error}.")))?;
     match several.first() {
-        None => Err(Untranslatable::at("input", "`input` is empty: it must hold at least one text.")),
-        // A list of numbers is one text.
+        None => Err(Untranslatable::at("input", "`input` is empty: it must contain at least one string.")),
+        // A list of numbers is a single tokenized text.
         Some(first) if is_number(first) => Err(in_tokens("input")),
         Some(_) => {
             let texts = several.into_iter().enumerate();
@@ -56,7 +56,7 @@ fn text(value: &str, path: String) -> Result<String, Untranslatable> {
     if value.starts_with('[') {
         return Err(in_tokens(&path));
     }
-    let message = format!("`{path}` must be a text.");
+    let message = format!("`{path}` must be a string.");
     serde_json::from_str(value).map_err(|_| Untranslatable::at(path, message))
 }
 
@@ -66,12 +66,12 @@ fn is_number(value: &RawValue) -> bool {
 
 fn in_tokens(path: &str) -> Untranslatable {
     let message = format!(
-        "`{path}` is given in tokens, which mean something to OpenAI's models only; this one takes text."
+        "`{path}` contains token IDs, which only OpenAI models accept; send text for this model."
     );
     Untranslatable::at(path, message)
 }
 
-/// Writes an answer of `model` as the client wants it.
+/// Encodes a response for the client, with vectors in the requested `encoding`.
 pub(crate) fn encode_reply(reply: &Reply<'_>, encoding: Encoding, model: &str) -> Result<Vec<u8>, Malformed> {
     let length: usize = reply.vectors.iter().map(|vector| vector.get().len() + 64).sum();
     let mut out = String::with_capacity(length + 128);
@@ -80,7 +80,7 @@ pub(crate) fn encode_reply(reply: &Reply<'_>, encoding: Encoding, model: &str) -
         let comma = if index == 0 { "" } else { "," };
         push(&mut out, format_args!(r#"{comma}{{"object":"embedding","index":{index},"embedding":"#));
         match encoding {
-            // Google puts each number on a line of its own.
+            // Google puts each number on its own line.
             Encoding::Floats => out.extend(vector.get().split_ascii_whitespace()),
             Encoding::Base64 => push(&mut out, format_args!("\"{}\"", bytes(vector)?)),
         }

@@ -1,6 +1,7 @@
-//! A Gemini client's contents and parts.
+//! Decodes the contents and parts of a Gemini request.
 //!
-//! Calls and responses may come without ids: a response then belongs to the first call of its function that has none yet.
+//! Function calls and responses can omit IDs. A response without an ID belongs to the first unanswered call of the same
+//! function.
 
 use std::borrow::Cow;
 
@@ -14,17 +15,17 @@ use crate::dialects::fields::Fields;
 use crate::dialects::sealed::Sealed;
 use crate::error::Untranslatable;
 
-/// Hints on how much of a picture to look at.
+/// Hints, such as image resolution, that are safe to drop.
 const HARMLESS_IN_PART: &[&str] = &["mediaResolution", "partMetadata"];
 
-/// A call that was made.
+/// A function call from an earlier turn.
 struct Call {
     id: String,
     name: String,
     answered: bool,
 }
 
-/// Reads contents in their order.
+/// Decodes contents in order, matching function responses to calls.
 #[derive(Default)]
 pub(super) struct Reader {
     calls: Vec<Call>,
@@ -68,7 +69,7 @@ impl Reader {
         part.finish()
     }
 
-    /// What is no text.
+    /// Decodes a non-text part.
     fn other(&mut self, part: &mut Fields<'_>) -> Result<Option<Content>, Untranslatable> {
         if let Some(media) = media(part)? {
             return Ok(Some(media));
@@ -101,7 +102,7 @@ impl Reader {
             let place = part.place();
             // `FunctionResponsePart` in Google's SDK.
             let content = media(&mut part)?.ok_or_else(|| {
-                part.refuse("inlineData", "a function response part holds inline or file data only.")
+                part.refuse("inlineData", "a function response part must contain inline or file data only.")
             })?;
             part.ignore(HARMLESS_IN_PART);
             part.finish()?;
@@ -114,7 +115,7 @@ impl Reader {
         let call_id = self
             .answer(id.as_deref(), &name)
             .or(id)
-            .ok_or_else(|| response.refuse("name", &format!("no call of `{name}` waits for a response.")))?;
+            .ok_or_else(|| response.refuse("name", &format!("there is no unanswered call of `{name}`.")))?;
         response.finish()?;
         if !text.is_empty() {
             parts.insert(0, Part { content: Content::Text(text), cache: None, place });
@@ -122,7 +123,8 @@ impl Reader {
         Ok(Content::ToolResult { call_id, parts, is_error })
     }
 
-    /// Finds a response's call by id, else by name: a client may give an id to the response of a call that had none.
+    /// Matches a response to its call by ID, or else by name. A client can set an ID on the response to a call that had
+    /// none.
     fn answer(&mut self, id: Option<&str>, name: &str) -> Option<String> {
         let by_id = id.and_then(|id| self.calls.iter().rposition(|call| call.id == id));
         let at = by_id.or_else(|| self.calls.iter().position(|call| call.name == name && !call.answered))?;
@@ -132,7 +134,7 @@ impl Reader {
     }
 }
 
-/// A turn on its way. A signature closes the thoughts before it, or stands for ones that are not shown.
+/// The parts of a turn being decoded. A signature ends the preceding thinking, or represents hidden thinking.
 #[derive(Default)]
 struct Parts {
     parts: Vec<Part>,
@@ -170,7 +172,8 @@ impl Parts {
     }
 }
 
-/// `error` alone says that the function failed, `output` alone what it gave; else the whole object is what it gave.
+/// Returns the result text and whether it is an error. A sole `error` field is a failure and a sole `output` field is
+/// the result. Otherwise the result is the entire object.
 fn outcome(fields: &mut Fields<'_>) -> Result<(String, bool), Untranslatable> {
     let Some(whole) = fields.raw("response") else {
         return Ok((String::new(), false));
@@ -186,7 +189,7 @@ fn outcome(fields: &mut Fields<'_>) -> Result<(String, bool), Untranslatable> {
     })
 }
 
-/// A text as it is, anything else as JSON.
+/// The contents of a JSON string, or the raw JSON of any other value.
 fn text_of(json: &str) -> String {
     serde_json::from_str(json).unwrap_or_else(|_| json.to_owned())
 }
@@ -210,19 +213,19 @@ fn inline(mut data: Fields<'_>) -> Result<Content, Untranslatable> {
         }),
         Kind::Text => {
             let text = decoded(&bytes).and_then(|bytes| String::from_utf8(bytes).ok());
-            let text = text.ok_or_else(|| data.refuse("data", "it must be text in UTF-8, in base64."))?;
+            let text = text.ok_or_else(|| data.refuse("data", "it must be base64-encoded UTF-8 text."))?;
             Content::Document(Document { source: Source::Text(text), title })
         }
         Kind::Sound => Content::Sound(Sound { media_type, data: standard(bytes) }),
         Kind::Other => {
-            return Err(data.refuse("mimeType", &format!("data of type `{media_type}` cannot be carried.")));
+            return Err(data.refuse("mimeType", &format!("data of type `{media_type}` is not supported.")));
         }
     };
     data.finish()?;
     Ok(content)
 }
 
-/// Files at Google can be read by Google only.
+/// Decodes `fileData`. Only Google can read files stored at Google.
 fn by_uri(mut file: Fields<'_>) -> Result<Content, Untranslatable> {
     let uri: String = file.required("fileUri")?;
     let media_type: String = file.optional("mimeType")?.unwrap_or_default();
@@ -234,7 +237,7 @@ fn by_uri(mut file: Fields<'_>) -> Result<Content, Untranslatable> {
         Kind::Image => Content::Image(Source::Url(uri)),
         Kind::Pdf => Content::Document(Document { source: Source::Url(uri), title }),
         Kind::Text | Kind::Sound | Kind::Other => {
-            return Err(file.refuse("mimeType", &format!("files of type `{media_type}` cannot be carried.")));
+            return Err(file.refuse("mimeType", &format!("files of type `{media_type}` are not supported.")));
         }
     };
     file.finish()?;
@@ -259,7 +262,7 @@ fn kind(media_type: &str) -> Kind {
     }
 }
 
-/// Google's SDKs write the URL's alphabet, which others do not read.
+/// Converts URL-safe base64, which Google's SDKs send, to the standard alphabet that other providers require.
 fn standard(data: String) -> String {
     if data.contains(['-', '_']) { data.replace('-', "+").replace('_', "/") } else { data }
 }

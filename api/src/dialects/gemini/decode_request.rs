@@ -1,4 +1,4 @@
-//! A Gemini client's request into the canonical model: everything but the contents.
+//! Decodes a Gemini request into the canonical model. `decode_message` handles the contents.
 
 use super::decode_message::Reader;
 use super::spelling::{camel, object, objects};
@@ -10,10 +10,10 @@ use crate::dialects::fields::Fields;
 use crate::dialects::{image_output, schema};
 use crate::error::Untranslatable;
 
-/// Settings of Google's own filters, and names for its bills.
+/// Fields for Google's safety filters and billing.
 const HARMLESS: &[&str] = &["safetySettings", "labels", "model", "serviceTier"];
 
-/// What only Google's models act on, and can do without.
+/// Optional settings that only Google's models use.
 const HARMLESS_IN_CONFIG: &[&str] = &["mediaResolution", "audioTimestamp", "enableEnhancedCivicAnswers"];
 
 pub(super) fn decode(body: &[u8]) -> Result<Request, Untranslatable> {
@@ -29,13 +29,13 @@ pub(super) fn decode(body: &[u8]) -> Result<Request, Untranslatable> {
     if let Some(config) = config.take() {
         read_config(config, &mut request)?;
     }
-    fields.only("cachedContent", &[r#""""#], "what is cached at Google is known there only.")?;
+    fields.only("cachedContent", &[r#""""#], "cached content is available only at Google.")?;
     fields.ignore(HARMLESS);
     fields.finish()?;
     Ok(request)
 }
 
-/// The system's instruction stands before the contents.
+/// Decodes `systemInstruction`, then the contents.
 fn turns(fields: &mut Fields<'_>) -> Result<Vec<Turn>, Untranslatable> {
     let mut reader = Reader::default();
     let mut turns = Vec::new();
@@ -59,7 +59,7 @@ fn tools(fields: &mut Fields<'_>) -> Result<Vec<Tool>, Untranslatable> {
         for function in objects(&mut one, "functionDeclarations")? {
             tools.push(tool(function?)?);
         }
-        // Searches, code and the like run at Google.
+        // Refuses server-side tools, such as search and code execution.
         one.finish()?;
     }
     Ok(tools)
@@ -67,7 +67,7 @@ fn tools(fields: &mut Fields<'_>) -> Result<Vec<Tool>, Untranslatable> {
 
 fn tool(mut function: Fields<'_>) -> Result<Tool, Untranslatable> {
     let openapi = function.json_as("parameters", openapi::json_schema)?;
-    function.only("behavior", &[r#""BLOCKING""#], "calls are waited for.")?;
+    function.only("behavior", &[r#""BLOCKING""#], "only blocking function calls are supported.")?;
     let tool = Tool {
         name: function.required("name")?,
         description: function.optional("description")?,
@@ -75,14 +75,14 @@ fn tool(mut function: Fields<'_>) -> Result<Tool, Untranslatable> {
         strict: None,
         cache: None,
     };
-    // What a function gives back is for the client's own code.
+    // The response schema matters only to the client's code.
     function.ignore(&["response", "responseJsonSchema"]);
     function.finish()?;
     Ok(tool)
 }
 
-/// The choice, and the functions among which it is, if it is not among all: others have no word for that, and are not told of the
-/// rest.
+/// Decodes the tool choice and the allowed function names (empty means all). Other APIs have no allowlist, so the
+/// caller removes the other functions.
 fn tool_choice(mut config: Fields<'_>) -> Result<(Option<ToolChoice>, Vec<String>), Untranslatable> {
     let Some(mut calling) = object(&mut config, "functionCallingConfig")? else {
         config.finish()?;
@@ -99,7 +99,7 @@ fn tool_choice(mut config: Fields<'_>) -> Result<(Option<ToolChoice>, Vec<String
         (Some("ANY"), 1) => allowed.pop().map(ToolChoice::Named),
         (Some("ANY"), _) => Some(ToolChoice::Required),
         (None | Some("MODE_UNSPECIFIED"), _) => {
-            let why = "functions can be named with the modes ANY and VALIDATED.";
+            let why = "it requires the mode ANY or VALIDATED.";
             return Err(calling.refuse("allowedFunctionNames", why));
         }
         (Some(other), _) => return Err(calling.refuse("mode", &format!("`{other}` is not a known mode."))),
@@ -109,7 +109,7 @@ fn tool_choice(mut config: Fields<'_>) -> Result<(Option<ToolChoice>, Vec<String
 }
 
 fn read_config(mut config: Fields<'_>, request: &mut Request) -> Result<(), Untranslatable> {
-    config.only("candidateCount", &["1"], "only one answer can be asked for.")?;
+    config.only("candidateCount", &["1"], "only one candidate is supported.")?;
     let place = config.path_of("responseLogprobs");
     let wished = config.optional("responseLogprobs")?.unwrap_or(false);
     let others = config.optional("logprobs")?.unwrap_or(0);
@@ -133,17 +133,17 @@ fn read_config(mut config: Fields<'_>, request: &mut Request) -> Result<(), Untr
     config.finish()
 }
 
-/// A float in Google's API, with nothing behind the point.
+/// Decodes `topK`, which Google's API types as a float although it must be an integer.
 #[expect(
     clippy::cast_possible_truncation,
     clippy::cast_sign_loss,
-    reason = "checked to be whole and in range"
+    reason = "the value is checked to be an integer in range"
 )]
 fn top_k(config: &mut Fields<'_>) -> Result<Option<u64>, Untranslatable> {
     match config.optional::<f64>("topK")? {
         None => Ok(None),
         Some(top_k) if top_k.fract() == 0.0 && (0.0..1e9).contains(&top_k) => Ok(Some(top_k as u64)),
-        Some(top_k) => Err(config.refuse("topK", &format!("it must be a whole number, not {top_k}."))),
+        Some(top_k) => Err(config.refuse("topK", &format!("it must be a non-negative integer, not {top_k}."))),
     }
 }
 

@@ -1,12 +1,12 @@
-//! Turns for a Gemini upstream: system text apart, results of tools in contents of their own.
+//! Encodes turns for a Gemini upstream, with a separate system instruction and tool results in their own contents.
 //!
 //! ```text
 //! turns:     assistant: calls a, b · user: result a · user: result b (with an image), text
 //! contents:  model: calls a, b     · user: responses a, b           · user: images of b, text
 //! ```
 //!
-//! Google wants as many responses in one content as there were calls, and finds them by the functions' names, which no
-//! other API repeats with a result.
+//! Google requires one content with a response for every call. It matches responses by function name, which other APIs
+//! do not include in a result.
 
 use std::collections::HashMap;
 
@@ -17,10 +17,10 @@ use crate::canonical::{Content, Document, Part, Role, Sound, Source, Turn};
 use crate::dialects::refuse;
 use crate::error::Untranslatable;
 
-/// In place of a signature that was lost on the way: Google's own word for "let it pass".
+/// Google's placeholder that skips validation, used when a signature is missing.
 const UNSIGNED: &str = "skip_thought_signature_validator";
 
-/// What a function's response says where the result is not text.
+/// The function response for a result that has no text.
 const SEE_NEXT: &str = "The result is attached to the next message.";
 
 pub(super) struct Conversation<'a> {
@@ -46,7 +46,7 @@ pub(super) fn conversation(
             Role::Assistant => {
                 let parts = assistant(&turn.parts, signatures)?;
                 made.push("model", parts);
-                // Some models reuse ids in each turn: a result belongs to the latest call.
+                // Some models reuse IDs in every turn, so a result belongs to the latest call with its ID.
                 made.names.extend(names(std::slice::from_ref(turn)));
             }
         }
@@ -54,7 +54,7 @@ pub(super) fn conversation(
     Ok(Conversation { system, contents: made.contents })
 }
 
-/// Each call's function, by the call's id.
+/// Maps call IDs to function names.
 fn names(turns: &[Turn]) -> HashMap<&str, &str> {
     let parts = turns.iter().flat_map(|turn| &turn.parts);
     let calls = parts.filter_map(|part| match &part.content {
@@ -79,14 +79,14 @@ fn system_text(part: &Part) -> Result<Option<PartWritten<'_>>, Untranslatable> {
         | Content::Thinking { .. }
         | Content::RedactedThinking { .. }
         | Content::ToolCall { .. }
-        | Content::ToolResult { .. } => Err(refuse(part, "a system prompt is text only.")),
+        | Content::ToolResult { .. } => Err(refuse(part, "a system prompt must be text only.")),
     }
 }
 
 struct Made<'a> {
     names: HashMap<&'a str, &'a str>,
     contents: Vec<ContentWritten<'a>>,
-    /// The last content holds nothing but responses, so that more may join them.
+    /// Whether the last content has only function responses, so that more can be appended.
     after_results: bool,
 }
 
@@ -98,7 +98,7 @@ impl<'a> Made<'a> {
                 Content::ToolResult { call_id, parts, is_error } => {
                     let name = self.names.get(call_id.as_str()).copied().ok_or_else(|| {
                         let why = format!(
-                            "it answers `{call_id}`, which no message calls, and a response needs its function's name."
+                            "no message contains the tool call `{call_id}`, so its function name is unknown."
                         );
                         refuse(part, &why)
                     })?;
@@ -131,7 +131,7 @@ impl<'a> Made<'a> {
         }
     }
 
-    /// A content without parts would be refused.
+    /// Skips a content without parts, which Google rejects.
     fn push(&mut self, role: &'static str, parts: Vec<PartWritten<'a>>) {
         if !parts.is_empty() {
             self.contents.push(ContentWritten { role: Some(role), parts });
@@ -140,7 +140,7 @@ impl<'a> Made<'a> {
     }
 }
 
-/// The text of a result.
+/// The text of a tool result.
 fn result(parts: &[Part]) -> String {
     let mut text = String::new();
     for part in parts {
@@ -163,7 +163,7 @@ fn result(parts: &[Part]) -> String {
     text
 }
 
-/// Whether a part of a result can't stand in its response.
+/// Whether a part of a tool result is a file, which a function response cannot contain.
 fn is_file(part: &Part) -> bool {
     match &part.content {
         Content::Image(_) | Content::Sound(_) => true,
@@ -187,15 +187,16 @@ fn files<'a>(call_id: &str, parts: &'a [Part]) -> Result<Vec<PartWritten<'a>>, U
     Ok(files)
 }
 
-/// A signature belongs to the part that follows the thinking; one that nothing follows stands alone. Where no thinking is
-/// shown with it, it came with a call, if there is one: chat clients keep all thinking before the text.
+/// Encodes an assistant turn. A signature goes on the part after its thinking, or on an empty part if none follows. A
+/// signature without visible thinking goes on the next call, if there is one, because chat clients move all thinking
+/// before the text.
 fn assistant(parts: &[Part], signatures: Signatures) -> Result<Vec<PartWritten<'_>>, Untranslatable> {
     let mut made: Vec<PartWritten<'_>> = Vec::new();
     let mut signed_by: Option<&str> = None;
     let mut shown = false;
     for (at, part) in parts.iter().enumerate() {
         if let Content::Thinking { text, signature } = &part.content {
-            // Others' thinking would be refused, or taken for the model's own.
+            // Google would reject another vendor's thinking, or treat it as the model's own.
             if let Some(signature) = signature.as_deref().and_then(signature::of_google) {
                 made.extend(signed_by.replace(signature).map(PartWritten::signature));
                 shown = !text.is_empty();
@@ -223,7 +224,7 @@ fn assistant(parts: &[Part], signatures: Signatures) -> Result<Vec<PartWritten<'
         }
     }
     if signatures != Signatures::Optional {
-        // Of calls that were made at once only the first one is signed.
+        // Only the first of several parallel calls is signed.
         let first = made.iter_mut().find(|part| part.function_call.is_some());
         if let Some(call) = first {
             call.thought_signature.get_or_insert(UNSIGNED.into());
@@ -232,13 +233,13 @@ fn assistant(parts: &[Part], signatures: Signatures) -> Result<Vec<PartWritten<'
     Ok(made)
 }
 
-/// Whether there is a call before the next thinking.
+/// Whether a tool call comes before the next thinking part.
 fn call_follows(parts: &[Part]) -> bool {
     let until_thinking = parts.iter().take_while(|part| !matches!(part.content, Content::Thinking { .. }));
     until_thinking.into_iter().any(|part| matches!(part.content, Content::ToolCall { .. }))
 }
 
-/// None for what says nothing here.
+/// Returns `None` for empty text and for parts that are encoded elsewhere.
 fn said(part: &Part) -> Result<Option<PartWritten<'_>>, Untranslatable> {
     Ok(Some(match &part.content {
         Content::Text(text) if text.is_empty() => return Ok(None),
@@ -273,7 +274,7 @@ fn file<'a>(part: &Part, source: &'a Source, kind: &str) -> Result<PartWritten<'
                 media_type(file_uri).filter(|found| found.starts_with(kind)).ok_or_else(|| {
                     refuse(
                         part,
-                        "its type must be told, and its URL's ending does not tell it; send its data.",
+                        "the URL has no supported file extension for this content; send the data.",
                     )
                 })?;
             PartWritten { file_data: Some(FileData { mime_type, file_uri }), ..PartWritten::default() }
@@ -282,12 +283,12 @@ fn file<'a>(part: &Part, source: &'a Source, kind: &str) -> Result<PartWritten<'
     })
 }
 
-/// Google takes the registered name only of a type that many programs misspell.
+/// Corrects the common misspelling `image/jpg`. Google accepts only the registered media type.
 fn registered(media_type: &str) -> &str {
     if media_type.eq_ignore_ascii_case("image/jpg") { "image/jpeg" } else { media_type }
 }
 
-/// By the ending of the URL's path.
+/// Infers the media type from the file extension in the URL.
 fn media_type(url: &str) -> Option<&'static str> {
     let path = url.split(['?', '#']).next()?;
     let (_, ending) = path.rsplit('/').next()?.rsplit_once('.')?;

@@ -1,5 +1,5 @@
-//! A canonical request for a Gemini upstream: everything but the contents. The model and whether to stream stand in the
-//! path.
+//! Encodes a canonical request for a Gemini upstream. `encode_message` handles the contents. The model and the
+//! streaming mode are in the URL path.
 
 use serde::Serialize;
 
@@ -41,7 +41,7 @@ struct Function<'a> {
     name: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
     description: Option<&'a str>,
-    /// JSON Schema as written; `parameters` beside it would be OpenAPI's.
+    /// The JSON Schema, unchanged. The alternative field, `parameters`, expects an OpenAPI schema.
     #[serde(skip_serializing_if = "Option::is_none")]
     parameters_json_schema: Option<&'a Json>,
 }
@@ -166,7 +166,7 @@ fn generation_config<'a>(request: &'a Request, target: &EncodeTarget<'_>) -> Gen
     }
 }
 
-/// The API takes 32 bits; what matters is that one seed is always the same.
+/// Reduces a seed to the 32 bits that the API accepts. The mapping only needs to be deterministic.
 fn seed(seed: i64) -> i32 {
     i32::try_from(seed % (i64::from(i32::MAX) + 1)).expect("a remainder is smaller than its divisor")
 }

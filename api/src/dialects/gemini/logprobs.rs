@@ -1,5 +1,4 @@
-//! How likely an answer's tokens were: those that were chosen in one list, and what might have stood in the place of each
-//! in another.
+//! Gemini's logprobs: one list of the chosen tokens, and a parallel list of the top alternatives.
 
 use serde::{Deserialize, Serialize};
 
@@ -26,7 +25,7 @@ struct Top<'a> {
 struct LikelyRead<'a> {
     #[serde(borrow, default)]
     token: Text<'a>,
-    /// Left out where it is 0, which is certainty.
+    /// Omitted when it is 0, which means a probability of 1.
     #[serde(default)]
     log_probability: f64,
 }
@@ -68,7 +67,7 @@ struct LikelyWritten<'a> {
 }
 
 impl<'a> LogprobsWritten<'a> {
-    /// None where nothing was asked for.
+    /// Returns `None` if there are no logprobs.
     pub(super) fn of(chosen: &'a [Chosen]) -> Option<Self> {
         let likely = |one: &'a Likely| LikelyWritten { token: &one.text, log_probability: one.logprob };
         let top = |one: &'a Chosen| TopWritten { candidates: one.others.iter().map(likely).collect() };

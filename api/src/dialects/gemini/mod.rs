@@ -1,7 +1,7 @@
-//! Google's Gemini, as Vertex AI and the Gemini API speak it: as client format and as upstream format.
+//! Google's Gemini API, also served by Vertex AI, as a client format and as an upstream format.
 //!
-//! Clients may spell members in camel case or with underscores, as Google's own parser lets them; written is camel case.
-//! The model and whether to stream are no part of the body: the path names them.
+//! Like Google's parser, the decoder accepts field names in camel case or snake case. The encoder uses camel case. The
+//! model and the streaming mode are in the URL path, not in the body.
 
 mod decode_message;
 mod decode_request;
@@ -27,7 +27,7 @@ pub(crate) use wire::{AnswerWritten, CandidateWritten};
 use super::Codec;
 use crate::canonical::StopReason;
 
-/// Gemini's generated content.
+/// The Gemini `generateContent` codec.
 pub(crate) const CODEC: Codec = Codec {
     decode_request: decode_request::decode,
     encode_request: encode_request::encode,
@@ -37,7 +37,7 @@ pub(crate) const CODEC: Codec = Codec {
     encoder: |_| Box::new(stream_encoder::Encoder::default()),
 };
 
-/// `finishReason` as Google writes it. It has no word for calls.
+/// Encodes `finishReason`. Gemini has no value for tool calls.
 const fn finish_reason(reason: StopReason) -> &'static str {
     match reason {
         StopReason::EndTurn | StopReason::StopSequence | StopReason::ToolUse | StopReason::Pause => "STOP",
@@ -46,7 +46,7 @@ const fn finish_reason(reason: StopReason) -> &'static str {
     }
 }
 
-/// The many names of its filters are one thing elsewhere; an unknown word still says that the answer ended.
+/// Decodes `finishReason`. All content filters map to a refusal. An unknown value is treated as a normal end.
 fn stop_reason(word: &str) -> StopReason {
     match word {
         "MAX_TOKENS" | "CONTINUATION" => StopReason::MaxTokens,
@@ -66,8 +66,8 @@ fn stop_reason(word: &str) -> StopReason {
     }
 }
 
-/// Whether the model went wrong and there is no answer (Vertex's discovery document): who is told that it ended would go on with
-/// nothing, and who is told that it failed tries again.
+/// Whether the finish reason means that generation failed (Vertex AI's discovery document). It is reported as an error
+/// so that the client retries instead of continuing with an empty response.
 fn is_failure(word: &str) -> bool {
     matches!(
         word,

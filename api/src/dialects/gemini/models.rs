@@ -1,52 +1,51 @@
-//! What a model's id tells: how it can be told to think, and how its searches are billed.
+//! The thinking settings and search billing of each Gemini model, derived from the model ID.
 //!
-//! Up to Gemini 2.5 thinking has a budget in tokens, from Gemini 3 on a level, and each refuses or misreads the other's
-//! word. Levels `LOW` and `HIGH` are accepted by all text models with levels.
+//! Up to Gemini 2.5, thinking has a token budget. From Gemini 3, it has a level. Each generation rejects or misreads
+//! the other form. All text models with levels accept `LOW` and `HIGH`.
 
-/// How a model is told to think.
+/// The thinking settings that a model accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Thinking {
-    /// It does not think, and refuses to be told to.
+    /// The model does not think and rejects thinking settings.
     Never,
-    /// At most so many tokens, within its bounds.
+    /// A token budget within a range.
     Budget(Bounds),
-    /// A level; `MEDIUM` may be unknown to it.
+    /// A level. Some models lack `MEDIUM`.
     Level { medium: Medium },
     /// `MINIMAL` or `HIGH`: Flash image models (Google's image generation guide).
     MinimalOrHigh,
-    /// It thinks, but has no setting for how much: other image models.
+    /// The model thinks but has no setting for it: other image models.
     Fixed,
-    /// Not a known model: whatever was said is said.
+    /// An unknown model. The client's settings are passed on.
     Any,
 }
 
-/// The budgets that a model takes.
+/// The range of thinking budgets that a model accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Bounds {
     pub(super) least: u64,
     pub(super) most: u64,
-    /// What comes nearest to not thinking.
+    /// The budget that is closest to disabling thinking.
     pub(super) off: u64,
 }
 
-/// Whether there is a level between low and high.
+/// Whether a model supports the `MEDIUM` level.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Medium {
     Known,
     Unknown,
 }
 
-/// Whether a model refuses calls of an earlier turn that it has not signed.
+/// Whether a model requires signatures on function calls from earlier turns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Signatures {
     Required,
-    /// Also on the first part after the thoughts and on each image (Gemini 3 developer guide): "Image part is missing a
-    /// thought_signature".
+    /// Also required on the first part after the thinking and on each image (Gemini 3 developer guide): "Image part is
+    /// missing a thought_signature".
     RequiredOnImages,
     Optional,
 }
 
-/// How `model` is told to think.
 pub(super) fn thinking(model: &str) -> Thinking {
     let Some((version, variant)) = gemini(model) else {
         return Thinking::Any;
@@ -73,7 +72,6 @@ pub(super) fn generates_images(model: &str) -> bool {
     model.contains("-image") || model.contains("nano-banana")
 }
 
-/// Whether `model` wants calls signed.
 pub(super) fn signatures(model: &str) -> Signatures {
     match gemini(model) {
         Some(((3.., _), _)) if generates_images(model) => Signatures::RequiredOnImages,
@@ -82,17 +80,19 @@ pub(super) fn signatures(model: &str) -> Signatures {
     }
 }
 
-/// Whether `model` takes penalties for what it has said before. Those from Gemini 2.5 on answer "Penalty is not enabled for this model".
+/// Whether `model` accepts frequency and presence penalties. Gemini 2.5 and later return "Penalty is not enabled for
+/// this model".
 pub(super) fn takes_penalties(model: &str) -> bool {
     gemini(model).is_none_or(|(version, _)| version < (2, 5))
 }
 
-/// Whether all searches for a request are billed as one, as they were up to Gemini 2.5.
+/// Whether all searches in a request are billed as one, which is the case up to Gemini 2.5.
 pub(crate) fn searches_by_request(model: &str) -> bool {
     gemini(model).is_some_and(|((version, _), _)| version <= 2)
 }
 
-/// Version and variant of `gemini-2.5-flash-001`. Ids that name neither (`gemini-flash-latest`) mean the newest.
+/// Parses the version and variant from an ID such as `gemini-2.5-flash-001`. An ID without a version
+/// (`gemini-flash-latest`) means the newest.
 fn gemini(model: &str) -> Option<((u32, u32), &str)> {
     const NEWEST: (u32, u32) = (u32::MAX, 0);
     let rest = model.rsplit('/').next()?.strip_prefix("gemini-")?;

@@ -1,12 +1,12 @@
-//! Schemas as Gemini's own clients write them, a part of OpenAPI 3.0, as JSON Schema, which everybody else reads.
+//! Converts Gemini's schemas, a subset of OpenAPI 3.0, to the JSON Schema that other providers use.
 
 use super::spelling::camel_name;
 use crate::slice::Slice;
 
-/// Deeper schemas than any API takes are cut off.
+/// Deeper schemas are truncated. No API accepts them.
 const DEEPEST: usize = 64;
 
-/// The same schema in JSON Schema's words. What is no object is left as it is, for the upstream to judge.
+/// Converts a schema to JSON Schema. A value that is not an object is left for the upstream to validate.
 pub(super) fn json_schema(schema: Slice<'_>) -> String {
     let mut text = String::with_capacity(schema.json.len());
     write(schema, DEEPEST, &mut text);
@@ -25,7 +25,7 @@ fn write(schema: Slice<'_>, depth: usize, out: &mut String) {
         let text = value.json.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
         if matches!(
             (&*name, text),
-            // How an answer orders its members; JSON Schema has no word for it.
+            // JSON Schema has no `propertyOrdering`, and expresses `nullable` in `type`.
             ("nullable" | "propertyOrdering", _) | ("type", Some("TYPE_UNSPECIFIED"))
         ) {
             continue;
@@ -39,7 +39,7 @@ fn write(schema: Slice<'_>, depth: usize, out: &mut String) {
             ("properties" | "defs" | "$defs", _) => write_named(value, depth - 1, out),
             ("items" | "additionalProperties", _) => write(value, depth - 1, out),
             ("anyOf", _) => write_several(value, depth - 1, out),
-            // Google writes 64-bit numbers as text.
+            // Google encodes 64-bit integers as strings.
             (
                 "minItems" | "maxItems" | "minLength" | "maxLength" | "minProperties" | "maxProperties",
                 Some(number),
@@ -50,7 +50,7 @@ fn write(schema: Slice<'_>, depth: usize, out: &mut String) {
     out.push('}');
 }
 
-/// Schemas by names that are the client's own.
+/// Writes a map of schemas. The keys are the client's names and are not converted.
 fn write_named(schemas: Slice<'_>, depth: usize, out: &mut String) {
     let json = schemas.json;
     let Some(schemas) = schemas.members() else {
@@ -77,10 +77,10 @@ fn write_several(schemas: Slice<'_>, depth: usize, out: &mut String) {
     out.push(']');
 }
 
-/// A member's name, behind the member before.
+/// Writes a member's name, preceded by a comma if needed.
 fn write_name(name: &str, out: &mut String) {
     out.push_str(if out.ends_with('{') { "" } else { "," });
-    out.push_str(&serde_json::to_string(name).expect("a text serialises"));
+    out.push_str(&serde_json::to_string(name).expect("a string always serializes"));
     out.push(':');
 }
 

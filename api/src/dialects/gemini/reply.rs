@@ -1,4 +1,4 @@
-//! Whole answers.
+//! Decodes and encodes non-streaming Gemini responses.
 
 use serde_json::value::RawValue;
 
@@ -14,7 +14,7 @@ use crate::error::Malformed;
 
 pub(super) fn decode(body: &[u8]) -> Result<Reply, Malformed> {
     let answer: Answer<'_> = serde_json::from_slice(body)
-        .map_err(|error| Malformed::new(format!("The upstream's answer is not a generated one: {error}.")))?;
+        .map_err(|error| Malformed::new(format!("Invalid Gemini response: {error}.")))?;
     let declined = answer.prompt_feedback.is_some_and(|feedback| said(feedback.block_reason).is_some());
     let mut candidate = answer.candidates.into_iter().flatten().next();
     let logprobs = candidate.as_mut().and_then(|candidate| candidate.logprobs_result.take());
@@ -23,7 +23,7 @@ pub(super) fn decode(body: &[u8]) -> Result<Reply, Malformed> {
         Some(candidate) => read(candidate, &mut ids)?,
         None if declined => (Vec::new(), StopReason::Refusal),
         None => {
-            let message = "The upstream's answer is not a generated one: it has no candidate.";
+            let message = "Invalid Gemini response: `candidates` is missing or empty.";
             return Err(Malformed::at("candidates", message));
         }
     };
@@ -55,7 +55,7 @@ fn read(candidate: Candidate<'_>, ids: &mut CallIds) -> Result<(Vec<Block>, Stop
     Ok((blocks, stop_reason(&word).or_tool_use(asked)))
 }
 
-/// `open` is the text of thoughts that no signature has closed. A signature stands on the part that follows them.
+/// Decodes one part. `pending_thinking` is thinking that has no signature yet; the signature is on the part after it.
 fn part(mut part: Part<'_>, (blocks, open): (&mut Vec<Block>, &mut Option<String>), ids: &mut CallIds) {
     let image = part.take_image();
     let text = said(part.text);

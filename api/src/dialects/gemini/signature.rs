@@ -1,23 +1,23 @@
-//! What stands in a `thoughtSignature`: Google's own signatures as they are, and others' sealed.
+//! The contents of `thoughtSignature`: Google's signatures unchanged, and other vendors' signatures in an envelope.
 
 use std::borrow::Cow;
 
 use crate::dialects::sealed::{self, Sealed};
 
-/// What Google's signatures begin with where others stand, too.
+/// The prefix of Google's signatures in the canonical model.
 const GOOGLE: &str = "google:";
 
-/// Reads a `thoughtSignature`.
+/// Decodes a `thoughtSignature`.
 pub(super) fn read(written: &str) -> Sealed {
     sealed::open(written).unwrap_or_else(|| Sealed::Signature(format!("{GOOGLE}{written}")))
 }
 
-/// `signature` as Google gave it; None: somebody else signed.
+/// Google's original signature, or `None` if another vendor signed.
 pub(super) fn of_google(signature: &str) -> Option<&str> {
     signature.strip_prefix(GOOGLE)
 }
 
-/// For a client of Gemini's API.
+/// Encodes a signature for a Gemini client.
 pub(super) fn written(signature: &str) -> Cow<'_, str> {
     match of_google(signature) {
         Some(google) => Cow::Borrowed(google),

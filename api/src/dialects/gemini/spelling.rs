@@ -1,21 +1,22 @@
-//! One spelling of members: Google's parser takes `systemInstruction` and `system_instruction` alike.
+//! Accepts field names in camel case or snake case, as Google's parser does: `systemInstruction` or
+//! `system_instruction`.
 
 use std::borrow::Cow;
 
 use crate::dialects::fields::Fields;
 use crate::error::Untranslatable;
 
-/// The object with its members in either spelling. One that is there in both is refused as an unknown one.
+/// Makes `fields` accept both cases. If a field is present in both, one of them is refused as unknown.
 pub(super) fn camel(fields: Fields<'_>) -> Fields<'_> {
     fields.spelled(is_spelled)
 }
 
-/// The member `name`, an object, in either spelling too.
+/// Consumes an object field. Its own fields also accept both cases.
 pub(super) fn object<'a>(fields: &mut Fields<'a>, name: &str) -> Result<Option<Fields<'a>>, Untranslatable> {
     Ok(fields.object(name)?.map(camel))
 }
 
-/// The member `name`, a list of objects or, as Google's parser also takes it, one object alone.
+/// Consumes a list of objects or, as Google's parser also allows, a single object.
 pub(super) fn objects<'a>(
     fields: &mut Fields<'a>,
     name: &str,
@@ -23,7 +24,7 @@ pub(super) fn objects<'a>(
     Ok(fields.one_or_more(name)?.map(|object| object.map(camel)))
 }
 
-/// Whether `name` is `camel` in camel case.
+/// Whether `name`, converted to camel case, equals `camel`.
 fn is_spelled(name: &str, camel: &str) -> bool {
     let (mut left, mut is_first_word, mut begins_word) = (camel.bytes(), true, false);
     for byte in name.bytes() {
@@ -45,7 +46,7 @@ pub(in crate::dialects) fn camel_name(name: &str) -> Cow<'_, str> {
     camel_case(name).map_or(Cow::Borrowed(name), Cow::Owned)
 }
 
-/// `snake_case` as `camelCase`; None if it is already.
+/// Converts `snake_case` to `camelCase`. Returns `None` if `name` has no underscore.
 fn camel_case(name: &str) -> Option<String> {
     if !name.contains('_') {
         return None;

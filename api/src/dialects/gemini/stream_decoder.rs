@@ -1,5 +1,5 @@
-//! Reads a stream of generated content. Each chunk is an answer of its own, calls come whole, figures are cumulative,
-//! and nothing says that the stream is over but the last chunk's `finishReason`.
+//! Decodes a Gemini stream. Each chunk has the shape of a full response, tool calls arrive complete, and usage is
+//! cumulative. Only the last chunk's `finishReason` marks the end of the stream.
 
 use serde_json::value::RawValue;
 
@@ -23,7 +23,7 @@ pub(super) struct Decoder {
 impl EventDecoder for Decoder {
     fn decode(&mut self, _event: Option<&str>, data: &[u8], out: &mut Vec<Event>) -> Result<(), Malformed> {
         let answer: Answer<'_> = serde_json::from_slice(data).map_err(|error| {
-            Malformed::new(format!("The upstream's stream holds no generated content: {error}."))
+            Malformed::new(format!("Invalid Gemini stream event: {error}."))
         })?;
         if answer.error.is_some() {
             let ApiError { message, kind, .. } = ApiError::of_event(data);
@@ -47,7 +47,7 @@ impl EventDecoder for Decoder {
             self.stop(StopReason::Refusal, out);
         }
         for candidate in candidates {
-            // The gateway asks for one answer only.
+            // The gateway requests only one candidate.
             if candidate.index.0.unwrap_or(0) == 0 {
                 self.candidate(candidate, out);
             }

@@ -1,5 +1,5 @@
-//! Writes a stream of generated content: a chunk for each piece of text, one for each call when it is whole, and at the
-//! end one with the reason and the figures.
+//! Encodes a Gemini stream: a chunk for each text delta, a chunk for each complete tool call, and a final chunk with
+//! the finish reason and usage.
 
 use super::logprobs::LogprobsWritten;
 use super::usage::UsageWritten;
@@ -16,7 +16,7 @@ pub(super) struct Encoder {
     model: String,
     usage: Option<Usage>,
     stop: Stop,
-    /// Calls of which arguments may still come.
+    /// Tool calls that are buffered until the end, because more arguments can arrive.
     calls: Vec<Call>,
 }
 
@@ -64,7 +64,7 @@ impl EventEncoder for Encoder {
             Event::Ended => self.end(out),
             Event::Failed { message, kind } => {
                 let error = ApiError::of_kind(*kind, message.clone());
-                // The body in this dialect names no request.
+                // Error bodies in this dialect have no request ID.
                 write(|out| out.extend_from_slice(&error.render(Dialect::Gemini, "")), out);
             }
         }

@@ -1,4 +1,4 @@
-//! The wish to think in Google's words, and back.
+//! Converts reasoning settings to and from Gemini's `thinkingConfig`.
 
 use serde::Serialize;
 
@@ -7,10 +7,10 @@ use crate::canonical::{Effort, Reasoning, ReasoningMode};
 use crate::dialects::fields::Fields;
 use crate::error::Untranslatable;
 
-/// `thinkingBudget` of a model that is to decide itself.
+/// The `thinkingBudget` that lets the model decide.
 const DYNAMIC: i64 = -1;
 
-/// What hides summaries of thoughts, as Anthropic's clients say it.
+/// Anthropic's `display` value that hides thinking summaries.
 const OMITTED: &str = "omitted";
 
 #[derive(Debug, Default, PartialEq, Eq, Serialize)]
@@ -24,8 +24,8 @@ pub(super) struct Config {
     thinking_level: Option<&'static str>,
 }
 
-/// What `model` is told; None: nothing, since nothing was wished, or it does not think. Thoughts count towards
-/// `max_output`, of which they get at most half unless the client chose their number itself.
+/// The `thinkingConfig` for `model`, or `None` if the request has no reasoning settings or the model does not think.
+/// Thinking counts towards `max_output` and gets at most half of it, unless the client set a budget.
 pub(super) fn config(reasoning: &Reasoning, model: &str, max_output: Option<u64>) -> Option<Config> {
     let Reasoning { mode, effort, display } = reasoning;
     if mode.is_none() && effort.is_none() {
@@ -69,10 +69,10 @@ fn budget(
     signed(tokens.clamp(bounds.least, bounds.most))
 }
 
-/// None leaves it to the model, which thinks by itself.
+/// Returns `None` to use the model's default level.
 fn level(mode: Option<ReasoningMode>, effort: Option<Effort>, medium: Medium) -> Option<&'static str> {
     match (mode, effort) {
-        // None of them can be told not to think at all.
+        // Models with levels cannot disable thinking.
         (Some(ReasoningMode::Off), _) => Some(word(Effort::Low, medium)),
         (_, Some(effort)) => Some(word(effort, medium)),
         (Some(ReasoningMode::Budget(tokens)), None) => Some(word(Effort::of_budget(tokens), medium)),
@@ -80,7 +80,7 @@ fn level(mode: Option<ReasoningMode>, effort: Option<Effort>, medium: Medium) ->
     }
 }
 
-/// `MINIMAL` is left out: newer models do not take it.
+/// The `thinkingLevel` for an effort. `MINIMAL` is not used, because newer models reject it.
 const fn word(effort: Effort, medium: Medium) -> &'static str {
     match (effort, medium) {
         (Effort::None | Effort::Minimal | Effort::Low, _) => "LOW",
@@ -89,7 +89,7 @@ const fn word(effort: Effort, medium: Medium) -> &'static str {
     }
 }
 
-/// As Google's own OpenAI-compatible endpoint reads an effort.
+/// Uses the same mapping as Google's OpenAI-compatible endpoint.
 const fn budget_of_effort(effort: Effort) -> u64 {
     match effort {
         Effort::None => 0,
@@ -103,7 +103,7 @@ fn signed(tokens: u64) -> i64 {
     i64::try_from(tokens).unwrap_or(i64::MAX)
 }
 
-/// What a client of Gemini's API says. Whether it wants to see thoughts is no part of how much is thought.
+/// Decodes a client's `thinkingConfig`. `includeThoughts` does not affect the amount of thinking and is ignored.
 pub(super) fn read(mut config: Fields<'_>) -> Result<Reasoning, Untranslatable> {
     let _shown: Option<bool> = config.optional("includeThoughts")?;
     let mode = match config.optional::<i64>("thinkingBudget")? {

@@ -1,13 +1,13 @@
-//! Figures as Google counts them.
+//! Token usage in Gemini's format.
 
 use serde::{Deserialize, Serialize};
 
 use crate::borrowed::Count;
 use crate::canonical::Usage;
 
-/// Cached tokens are part of the prompt's; thoughts and what tools of Google's read are counted beside the others.
+/// The prompt count includes cached tokens. Thinking tokens and the input of server-side tools are counted separately.
 #[derive(Clone, Copy, Default, Deserialize)]
-#[expect(clippy::struct_field_names, reason = "the names are Google's")]
+#[expect(clippy::struct_field_names, reason = "Google's API defines these names")]
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct UsageRead {
     prompt_token_count: Count,
@@ -19,7 +19,8 @@ pub(crate) struct UsageRead {
 }
 
 impl UsageRead {
-    /// None: chunks may tell something else under this name, and no figures. What was asked is at times told by the total alone.
+    /// Returns `None` if there are no counts, which happens in some chunks. If the prompt count is missing, it is
+    /// derived from the total.
     pub(crate) fn usage(&self) -> Option<Usage> {
         let count = |count: Count| count.0.unwrap_or(0);
         let reasoning = count(self.thoughts_token_count);
@@ -40,9 +41,9 @@ impl UsageRead {
     }
 }
 
-/// `usageMetadata` as it is written.
+/// `usageMetadata` in Google's format.
 #[derive(Serialize)]
-#[expect(clippy::struct_field_names, reason = "the names are Google's")]
+#[expect(clippy::struct_field_names, reason = "Google's API defines these names")]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct UsageWritten {
     prompt_token_count: u64,
@@ -54,7 +55,7 @@ pub(crate) struct UsageWritten {
     total_token_count: u64,
 }
 
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde asks for a reference")]
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
 const fn is_zero(count: &u64) -> bool {
     *count == 0
 }

@@ -1,4 +1,4 @@
-//! What answers look like on the wire, whole and as a stream's chunks, which are whole answers each.
+//! Gemini wire types. Each chunk of a stream has the same shape as a non-streaming response.
 
 use std::borrow::Cow;
 
@@ -11,7 +11,7 @@ use crate::borrowed::{Count, Text};
 use crate::canonical::Image;
 use crate::dialects::writer::{long, long_if_any};
 
-/// An answer, or a chunk of one.
+/// A response or a stream chunk.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Answer<'a> {
@@ -24,7 +24,7 @@ pub(super) struct Answer<'a> {
     #[serde(borrow)]
     pub(super) prompt_feedback: Option<Feedback<'a>>,
     pub(super) usage_metadata: Option<UsageRead>,
-    /// A stream that fails says so in place of a chunk.
+    /// Sent instead of a chunk when a stream fails.
     #[serde(borrow)]
     pub(super) error: Option<&'a RawValue>,
 }
@@ -48,7 +48,7 @@ pub(super) struct Content<'a> {
     pub(super) parts: Option<Vec<Part<'a>>>,
 }
 
-/// Parts of other kinds come from tools that run at Google, which no translated request asks for.
+/// A content part. Other part types come from server-side tools, which translated requests do not use.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Part<'a> {
@@ -91,7 +91,7 @@ pub(super) struct Call<'a> {
     pub(super) args: Option<&'a RawValue>,
 }
 
-/// The prompt itself was declined, so that there is no candidate.
+/// Reports that the prompt was blocked. The response then has no candidates.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Feedback<'a> {
@@ -99,7 +99,7 @@ pub(super) struct Feedback<'a> {
     pub(super) block_reason: Option<Text<'a>>,
 }
 
-/// An answer as it is written, whole or as a chunk.
+/// A response or a stream chunk for a client.
 #[derive(Default, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct AnswerWritten<'a> {
@@ -143,7 +143,7 @@ impl<'a> ContentWritten<'a> {
     }
 }
 
-/// One part; exactly one of its first members is set.
+/// A content part. Exactly one of the first five fields is set.
 #[derive(Default, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct PartWritten<'a> {
@@ -176,7 +176,7 @@ impl<'a> PartWritten<'a> {
         Self { thought: true, ..Self::text(text) }
     }
 
-    /// A signature that no part follows stands beside a text of nothing.
+    /// A standalone signature, attached to an empty text part.
     pub(super) fn signature(signature: impl Into<Cow<'a, str>>) -> Self {
         Self { thought_signature: Some(signature.into()), ..Self::text("") }
     }
@@ -216,7 +216,7 @@ pub(super) struct ResponseWritten<'a> {
     pub(super) response: Outcome,
 }
 
-/// The two members that Google's API reads: what a function gave, or what went wrong.
+/// A function's result or error, under the keys that Google's API expects.
 #[derive(Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Outcome {
@@ -230,7 +230,7 @@ pub(super) enum Outcome {
 enum Arguments<'a> {
     Given(&'a RawValue),
     Empty {},
-    /// What a model wrote that is no object. Better kept than lost.
+    /// Model output that is not a JSON object. It is wrapped so that it is not lost.
     Broken {
         raw_arguments: &'a str,
     },

@@ -1,4 +1,4 @@
-//! A chat client's messages into turns.
+//! Decodes the messages of a chat completions request.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -9,11 +9,11 @@ use crate::dialects::fields::{Fields, Objects, TextOrParts};
 use crate::dialects::thinking;
 use crate::error::Untranslatable;
 
-/// What clients echo from answers they got, and names of participants, which the API calls optional.
+/// Fields that clients copy from earlier responses, and the optional participant name.
 const HARMLESS_IN_MESSAGE: &[&str] =
     &["annotations", "name", "provider_specific_fields", "reasoning", "reasoning_details"];
 
-/// Hints inside parts that the API calls optional.
+/// Optional hints inside content parts.
 const HARMLESS_IN_PART: &[&str] = &["annotations", "prompt_cache_breakpoint"];
 
 pub(super) fn turns(messages: Objects<'_>) -> Result<Vec<Turn>, Untranslatable> {
@@ -29,21 +29,21 @@ fn turn(mut message: Fields<'_>) -> Result<Turn, Untranslatable> {
         "assistant" => (Role::Assistant, assistant(&mut message)?),
         "tool" => (Role::User, vec![tool_result(&mut message)?]),
         _ => {
-            return Err(message.refuse("role", &format!("`{role}` is not a role that can be carried.")));
+            return Err(message.refuse("role", &format!("`{role}` is not a supported role.")));
         }
     };
     message.ignore(HARMLESS_IN_MESSAGE);
     message.finish()?;
-    // A mark on the message means: up to its end.
+    // A cache marker on a message applies to its last part.
     if let (Some(cache), Some(last)) = (cache, parts.last_mut()) {
         last.cache.get_or_insert(cache);
     }
     Ok(Turn { role, parts })
 }
 
-/// Thinking first: that is where a model's answer begins, and where Anthropic wants it back.
+/// Decodes an assistant message. Thinking goes first, where the model produced it and where Anthropic requires it.
 fn assistant(message: &mut Fields<'_>) -> Result<Vec<Part>, Untranslatable> {
-    message.only("audio", &[], "audio answers cannot be carried.")?;
+    message.only("audio", &[], "audio responses are not supported.")?;
     message.only("function_call", &[], "it is deprecated; use `tool_calls`.")?;
     let mut parts = thinking(message)?;
     parts.extend(content(message, part)?);
@@ -61,7 +61,7 @@ fn assistant(message: &mut Fields<'_>) -> Result<Vec<Part>, Untranslatable> {
     Ok(parts)
 }
 
-/// The blocks if there are any, because they are signed, else the bare text.
+/// Prefers `thinking_blocks`, which are signed, over the plain `reasoning_content`.
 fn thinking(message: &mut Fields<'_>) -> Result<Vec<Part>, Untranslatable> {
     let text: Option<String> = message.optional("reasoning_content")?;
     let mut blocks = message.objects("thinking_blocks")?.peekable();
@@ -73,7 +73,7 @@ fn thinking(message: &mut Fields<'_>) -> Result<Vec<Part>, Untranslatable> {
     blocks.map(|block| thinking::block(block?)).collect()
 }
 
-/// A text, or a list of parts that `part` reads.
+/// Decodes `content`: a string, or a list whose elements `part` decodes.
 pub(in crate::dialects) fn content(
     message: &mut Fields<'_>,
     part: fn(Fields<'_>) -> Result<Part, Untranslatable>,
@@ -96,7 +96,7 @@ fn part(mut fields: Fields<'_>) -> Result<Part, Untranslatable> {
         "file" => Content::Document(file(&mut fields)?),
         "input_audio" => Content::Sound(sound(&mut fields)?),
         _ => {
-            return Err(fields.refuse("type", &format!("parts of type `{kind}` cannot be carried.")));
+            return Err(fields.refuse("type", &format!("parts of type `{kind}` are not supported.")));
         }
     };
     let part = Part { content, cache: fields.json("cache_control")?, place: fields.place() };
@@ -105,7 +105,7 @@ fn part(mut fields: Fields<'_>) -> Result<Part, Untranslatable> {
     Ok(part)
 }
 
-/// `detail` is a hint by the API's own words.
+/// Decodes `image_url`. `detail` is dropped, because the API documents it as a hint.
 pub(in crate::dialects) fn image(part: &mut Fields<'_>) -> Result<Source, Untranslatable> {
     let mut image = part.object("image_url")?.ok_or_else(|| part.refuse("image_url", "it is missing."))?;
     let url: String = image.required("url")?;
@@ -129,7 +129,7 @@ fn sound(part: &mut Fields<'_>) -> Result<Sound, Untranslatable> {
     Ok(Sound { media_type: media_type.to_owned(), data })
 }
 
-/// Files by id live in the client's account at OpenAI, where no other provider can read them.
+/// Decodes `file`. A file ID refers to the client's OpenAI account, which other providers cannot read.
 fn file(part: &mut Fields<'_>) -> Result<Document, Untranslatable> {
     let mut file = part.object("file")?.ok_or_else(|| part.refuse("file", "it is missing."))?;
     file.only("file_id", &[], "a file stored at one provider cannot be read by another; send `file_data`.")?;
@@ -148,7 +148,7 @@ pub(in crate::dialects) fn is_pdf(source: &Source) -> bool {
     matches!(source, Source::Base64 { media_type, .. } if media_type == "application/pdf")
 }
 
-/// `data:<media type>;base64,<data>` (RFC 2397); parameters between the two are no part of the type.
+/// Parses `data:<media type>;base64,<data>` (RFC 2397), ignoring media type parameters.
 pub(in crate::dialects) fn data_url(url: &str) -> Option<Source> {
     let (head, data) = url.strip_prefix("data:")?.split_once(',')?;
     let head = head.strip_suffix(";base64")?;
@@ -161,11 +161,11 @@ pub(in crate::dialects) fn tool_call(mut call: Fields<'_>) -> Result<Part, Untra
     let id = call.required("id")?;
     let kind: Option<Cow<'_, str>> = call.optional("type")?;
     if let Some(kind) = kind.filter(|kind| kind != "function") {
-        return Err(call.refuse("type", &format!("calls of type `{kind}` cannot be carried.")));
+        return Err(call.refuse("type", &format!("calls of type `{kind}` are not supported.")));
     }
     let cache = call.json("cache_control")?;
     let mut function = call.object("function")?.ok_or_else(|| call.refuse("function", "it is missing."))?;
-    // `index` is left over where a client kept a stream's delta.
+    // `index` is present if the client stored a stream delta unchanged.
     call.ignore(&["index"]);
     call.finish()?;
     let name = function.required("name")?;
@@ -175,7 +175,7 @@ pub(in crate::dialects) fn tool_call(mut call: Fields<'_>) -> Result<Part, Untra
     Ok(Part { content: Content::ToolCall { id, name, arguments }, cache, place })
 }
 
-/// What a model wrote that is no object is wrapped, as it is in replies: refusing it would end the conversation.
+/// Wraps arguments that are not a JSON object, as in responses. Refusing them would end the conversation.
 pub(in crate::dialects) fn object(arguments: String) -> String {
     if arguments.trim().is_empty() {
         return "{}".to_owned();
@@ -184,7 +184,7 @@ pub(in crate::dialects) fn object(arguments: String) -> String {
         return arguments;
     }
     let wrapped = BTreeMap::from([("raw_arguments", arguments)]);
-    serde_json::to_string(&wrapped).expect("a map of text serialises")
+    serde_json::to_string(&wrapped).expect("a map of strings always serializes")
 }
 
 fn is_json_object(text: &str) -> bool {
@@ -200,7 +200,7 @@ fn tool_result(message: &mut Fields<'_>) -> Result<Part, Untranslatable> {
     Ok(plain(content, message.place()))
 }
 
-/// A part of which no more is said.
+/// A part without a cache marker.
 pub(in crate::dialects) fn plain(content: Content, place: Place) -> Part {
     Part { content, cache: None, place }
 }

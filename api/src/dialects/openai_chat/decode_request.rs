@@ -1,4 +1,4 @@
-//! A chat client's request into the canonical model: everything but the messages.
+//! Decodes a chat completions request into the canonical model. `decode_message` handles the messages.
 
 use std::borrow::Cow;
 
@@ -11,7 +11,7 @@ use crate::dialects::fields::Fields;
 use crate::dialects::{image_output, own};
 use crate::error::Untranslatable;
 
-/// Fields that only help the provider or are the gateway's own business; dropping them changes no answer.
+/// Provider hints, and fields that the gateway handles itself. Dropping them does not change the response.
 const HARMLESS: &[&str] = &[
     "metadata",
     "prediction",
@@ -59,15 +59,15 @@ pub(super) fn decode(body: &[u8]) -> Result<Request, Untranslatable> {
     Ok(request)
 }
 
-/// Fields whose harmless values say what is so anyway.
+/// Refuses fields that no other format supports, unless they have their default value.
 fn refuse_what_nobody_carries(fields: &mut Fields<'_>) -> Result<(), Untranslatable> {
-    fields.only("n", &["1"], "only one answer can be asked for.")?;
-    fields.only("logit_bias", &["{}"], "tokens cannot be biased.")?;
+    fields.only("n", &["1"], "only one choice is supported.")?;
+    fields.only("logit_bias", &["{}"], "logit bias is not supported.")?;
     fields.only("functions", &["[]"], "it is deprecated; use `tools`.")?;
     fields.only("function_call", &[], "it is deprecated; use `tool_choice`.")
 }
 
-/// `top_logprobs` says nothing without `logprobs`.
+/// `top_logprobs` has no effect without `logprobs`.
 fn likelihoods(fields: &mut Fields<'_>) -> Result<Option<Likelihoods>, Untranslatable> {
     let place = fields.path_of("logprobs");
     let wished = fields.optional("logprobs")?.unwrap_or(false);
@@ -75,7 +75,7 @@ fn likelihoods(fields: &mut Fields<'_>) -> Result<Option<Likelihoods>, Untransla
     Ok(Some(Likelihoods { others, place }).filter(|_| wished))
 }
 
-/// The larger of both names wins, as it does at admission.
+/// The larger of the two fields applies, as it does at admission.
 fn max_output(fields: &mut Fields<'_>) -> Result<Option<u64>, Untranslatable> {
     let old: Option<u64> = fields.optional("max_tokens")?;
     let new: Option<u64> = fields.optional("max_completion_tokens")?;
@@ -102,7 +102,7 @@ fn stop(fields: &mut Fields<'_>) -> Result<Vec<String>, Untranslatable> {
         Some(b'[') => serde_json::from_str(raw.json),
         _ => serde_json::from_str(raw.json).map(|one| vec![one]),
     };
-    stop.map_err(|_| Untranslatable::at(path, "`stop` must be text or a list of texts."))
+    stop.map_err(|_| Untranslatable::at(path, "`stop` must be a string or a list of strings."))
 }
 
 fn tool(mut fields: Fields<'_>, request: &mut Request) -> Result<(), Untranslatable> {
@@ -114,7 +114,7 @@ fn tool(mut fields: Fields<'_>, request: &mut Request) -> Result<(), Untranslata
     let kind = kind.ok_or_else(|| fields.missing("type"))?;
     if kind != "function" {
         return Err(
-            fields.refuse("type", &format!("only tools of type `function` can be carried, not `{kind}`."))
+            fields.refuse("type", &format!("only tools of type `function` are supported, not `{kind}`."))
         );
     }
     let cache = fields.json("cache_control")?;
@@ -123,7 +123,7 @@ fn tool(mut fields: Fields<'_>, request: &mut Request) -> Result<(), Untranslata
     Ok(())
 }
 
-/// What is left of a tool whose type was read: its `function`.
+/// Decodes a tool's `function`. The caller has already consumed `type`.
 pub(in crate::dialects) fn function(mut tool: Fields<'_>) -> Result<Tool, Untranslatable> {
     let mut function = tool.object("function")?.ok_or_else(|| tool.refuse("function", "it is missing."))?;
     tool.finish()?;
@@ -138,7 +138,7 @@ pub(in crate::dialects) fn function(mut tool: Fields<'_>) -> Result<Tool, Untran
     Ok(read)
 }
 
-/// `named` reads a choice that is more than a word.
+/// Decodes `tool_choice`. `named` decodes the object form.
 pub(in crate::dialects) fn tool_choice(
     fields: &mut Fields<'_>,
     named: fn(Fields<'_>) -> Result<ToolChoice, Untranslatable>,
@@ -169,12 +169,12 @@ fn named_tool(mut choice: Fields<'_>) -> Result<ToolChoice, Untranslatable> {
             Ok(ToolChoice::Named(name))
         }
         Some(_) | None => {
-            Err(choice.refuse("type", &format!("`{kind}` is not a choice that can be carried.")))
+            Err(choice.refuse("type", &format!("`{kind}` is not a supported tool choice.")))
         }
     }
 }
 
-/// `thinking` is Anthropic's own field, which unified clients send along.
+/// Decodes `reasoning_effort` and Anthropic's `thinking`, which multi-provider clients also send.
 fn reasoning(fields: &mut Fields<'_>) -> Result<Reasoning, Untranslatable> {
     let effort =
         match fields.optional::<String>("reasoning_effort")? {
@@ -217,7 +217,7 @@ fn format(fields: &mut Fields<'_>) -> Result<Option<OutputFormat>, Untranslatabl
             Some(OutputFormat::JsonSchema(read))
         }
         _ => {
-            return Err(format.refuse("type", &format!("`{kind}` is not a format that can be carried.")));
+            return Err(format.refuse("type", &format!("`{kind}` is not a supported format.")));
         }
     };
     format.finish()?;
@@ -230,7 +230,7 @@ pub(in crate::dialects) fn tier(fields: &mut Fields<'_>) -> Result<Option<Tier>,
         Some("auto") => Ok(Some(Tier::Auto)),
         Some("default") => Ok(Some(Tier::Standard)),
         Some(other) => {
-            let why = format!("it knows no counterpart of `{other}`, which has a price of its own.");
+            let why = format!("the tier `{other}` has its own pricing and no equivalent at this provider.");
             Err(fields.refuse("service_tier", &why))
         }
     }

@@ -1,13 +1,13 @@
-//! Turns for a chat-completions upstream.
+//! Encodes turns for a chat completions upstream.
 //!
-//! One turn of a user may become several messages, because results of tools have a message each:
+//! One user turn can become several messages, because each tool result needs its own message:
 //!
 //! ```text
 //! user turn:  result a · result b (with an image) · text
 //! messages:   tool a · tool b · user: images of b, text
 //! ```
 //!
-//! Thinking is left out, but for models that want it back: see [`Thoughts`].
+//! Thinking is dropped, except for models that expect it: see `ReasoningReplay`.
 
 use std::borrow::Cow;
 
@@ -20,10 +20,10 @@ use crate::dialects::refuse;
 use crate::dialects::writer::{long, long_if_any};
 use crate::error::Untranslatable;
 
-/// The API wants a file to have a name.
+/// The API requires a file name.
 const DEFAULT_FILE_NAME: &str = "document.pdf";
 
-/// What a tool's message says where the result is not text.
+/// The content of a tool message whose result has no text.
 const SEE_NEXT_MESSAGE: &str = "The result is attached to the next user message.";
 
 #[derive(Serialize)]
@@ -48,7 +48,7 @@ pub(in crate::dialects) enum Message<'a> {
     },
 }
 
-/// One text is sent as a string, which every imitator of the API understands.
+/// Message content. A single text part is sent as a string, which every compatible server accepts.
 #[derive(Serialize)]
 #[serde(untagged)]
 pub(in crate::dialects) enum Body<'a> {
@@ -82,14 +82,14 @@ pub(in crate::dialects) struct File<'a> {
     file_data: Url<'a>,
 }
 
-/// Text of the client's, or a word of ours about a tool's result.
+/// The client's text, or text that the gateway adds about a tool result.
 #[derive(Clone, Copy)]
 pub(in crate::dialects) enum Said<'a> {
     Text(&'a str),
-    /// The API has no flag for a failed tool, so the text says it.
+    /// The API has no error flag for tool results, so the text gets an `Error:` prefix.
     Failure(&'a str),
     ResultOf(&'a str),
-    /// A document's title has no other place.
+    /// The API has no field for a document's title, so the title precedes the text.
     Titled {
         title: &'a str,
         text: &'a str,
@@ -187,7 +187,7 @@ fn assistant(turn: &[Part], thoughts: Thoughts) -> Result<Option<Message<'_>>, U
     }
     let said = parts(turn)?;
     if let Some(part) = turn.iter().find(|part| is_file(part)) {
-        return Err(refuse(part, "an assistant's message holds text only."));
+        return Err(refuse(part, "an assistant message must be text only."));
     }
     let content = body(said);
     let silent = content.is_none() && tool_calls.is_empty();
@@ -195,7 +195,7 @@ fn assistant(turn: &[Part], thoughts: Thoughts) -> Result<Option<Message<'_>>, U
     Ok((!silent).then_some(Message::Assistant { content, reasoning_content, tool_calls }))
 }
 
-/// Whoever thought it: a text is understood by all.
+/// The turn's thinking as plain text, which works regardless of the vendor that produced it.
 fn thought(turn: &[Part], wanted: Thoughts) -> Option<Cow<'_, str>> {
     if wanted == Thoughts::Never {
         return None;
@@ -212,7 +212,7 @@ fn is_file(part: &Part) -> bool {
     matches!(part.content, Content::Image(_) | Content::Document(_) | Content::Sound(_))
 }
 
-/// What of the parts is said in content; calls and results have their own places.
+/// Encodes the parts that belong in `content`. Tool calls and results are encoded separately.
 fn parts(parts: &[Part]) -> Result<Vec<WirePart<'_>>, Untranslatable> {
     parts.iter().filter_map(|part| wire_part(part).transpose()).collect()
 }
@@ -225,7 +225,7 @@ fn wire_part(part: &Part) -> Result<Option<WirePart<'_>>, Untranslatable> {
         Content::Document(document) => wire_document(document, part)?,
         Content::Sound(Sound { media_type, data }) => {
             let format = SOUNDS.iter().find(|(_, known)| known == media_type).map(|(format, _)| *format);
-            let why = || refuse(part, &format!("sound of type `{media_type}` cannot be heard."));
+            let why = || refuse(part, &format!("audio of type `{media_type}` is not supported."));
             WirePart::InputAudio { input_audio: InputAudio { data, format: format.ok_or_else(why)? } }
         }
         Content::Thinking { .. }

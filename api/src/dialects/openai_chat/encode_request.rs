@@ -1,4 +1,4 @@
-//! A canonical request for a chat-completions upstream: everything but the messages.
+//! Encodes a canonical request for a chat completions upstream. `encode_message` handles the messages.
 
 use std::borrow::Cow;
 
@@ -10,10 +10,10 @@ use crate::canonical::{Effort, Json, OutputFormat, Request, Sampling, Tier, Tool
 use crate::dialects::{EncodeTarget, image_output, schema, written};
 use crate::error::Untranslatable;
 
-/// OpenAI refuses longer names of end users. The name is a hint, so a longer one is left out.
+/// OpenAI rejects a longer `user`. The field is a hint, so a longer value is dropped.
 pub(in crate::dialects) const MAX_USER_BYTES: usize = 64;
 
-/// OpenAI requires a schema to be named; Anthropic has no name to give.
+/// OpenAI requires a schema name, but Anthropic's format has none.
 pub(in crate::dialects) const DEFAULT_SCHEMA_NAME: &str = "response";
 
 #[derive(Serialize)]
@@ -117,10 +117,10 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
     let effort = effort(request, target.model);
     let reasons = models::reasons(target.model, effort);
     if reasons && !request.stop.is_empty() {
-        let why = "`stop` cannot be translated for this model: it takes no texts that end an answer while it reasons.";
+        let why = "`stop` cannot be translated for this model: stop sequences are not supported with reasoning.";
         return Err(Untranslatable::at("stop", why));
     }
-    // Nor does it take a wish how to draw.
+    // A model that is reasoning also rejects sampling parameters.
     let sampling = if reasons { &Sampling::default() } else { &request.sampling };
     let bound = max_output(request.max_output, target.output_cap);
     let body = Body {
@@ -129,10 +129,10 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
         max_completion_tokens: bound.filter(|_| target.fields.cap == Some(CapField::Newer)),
         max_tokens: bound.filter(|_| target.fields.cap == Some(CapField::Older)),
         stream: request.stream.then_some(true),
-        // The gateway bills by it; whether the client sees it is decided when the answer is written.
+        // The gateway needs usage for billing. The stream encoder decides whether the client sees it.
         stream_options: (request.stream && target.fields.usage_option)
             .then_some(StreamOptions { include_usage: true }),
-        // `top_k` has no field here, and is a hint on how to draw like the others.
+        // `top_k` is dropped: the API has no such field, and it is only a sampling hint.
         temperature: sampling.temperature,
         top_p: sampling.top_p,
         frequency_penalty: sampling.frequency_penalty,
@@ -140,7 +140,7 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
         seed: request.sampling.seed,
         stop: &request.stop,
         tools: request.tools.iter().map(tool).collect(),
-        // OpenAI refuses both without tools.
+        // OpenAI rejects both fields without tools.
         tool_choice: request.tool_choice.as_ref().filter(|_| has_tools).map(tool_choice),
         parallel_tool_calls: request.parallel_tool_calls.filter(|_| has_tools),
         reasoning_effort: effort.map(Effort::word),
@@ -156,7 +156,7 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
     Ok(written(&body))
 }
 
-/// How much the model is asked to reason. It may be told not to where it would refuse something else.
+/// The reasoning effort to send. Reasoning is disabled if the model would otherwise reject the tools or stop sequences.
 fn effort(request: &Request, model: &str) -> Option<Effort> {
     if !request.tools.is_empty() && models::reasons_or_calls(model) && models::can_answer_at_once(model) {
         return Some(Effort::None);

@@ -35,8 +35,8 @@ pub(super) fn read(images: &Value) -> impl Iterator<Item = Image> {
     })
 }
 
-/// Appends `images` to an assistant turn. Gemini signs the first part and each later image, while a chat message has all
-/// signatures in one list: the last ones are put back in front of their images.
+/// Appends `images` to an assistant turn. Gemini signs the first part and each later image, but a chat message has all
+/// signatures in one list. The last signatures are therefore moved back in front of their images.
 pub(super) fn append(parts: &mut Vec<Part>, images: Vec<Part>) {
     let is_signed = |part: &&Part| matches!(part.content, Content::Thinking { signature: Some(_), .. });
     let signed = parts.iter().take_while(is_signed).count();

@@ -1,16 +1,16 @@
-//! OpenAI's chat completions, as client format and as upstream format.
+//! OpenAI's Chat Completions API, as a client format and as an upstream format.
 //!
-//! Fields beyond OpenAI's own, which many gateways and servers share, so that a chat client can hold a conversation with
-//! a thinking model:
+//! These extension fields, shared by many gateways and servers, let a chat client hold a conversation with a thinking
+//! model:
 //!
 //! | field | where | meaning |
 //! | --- | --- | --- |
-//! | `reasoning_content` (read also as `reasoning`) | message, delta | the thinking's text |
-//! | `thinking_blocks` | message, delta | `{type: thinking, thinking, signature}` or `{type: redacted_thinking, data}`; in a stream each element is a whole block with its `index`, sent once when its signature is known. Send them back in the assistant's message as they are |
-//! | `thinking` | request | Anthropic's `thinking`, in place of or beside `reasoning_effort` |
+//! | `reasoning_content` (also read as `reasoning`) | message, delta | the thinking text |
+//! | `thinking_blocks` | message, delta | `{type: thinking, thinking, signature}` or `{type: redacted_thinking, data}`. In a stream, each element is a complete block with an `index`, sent once when its signature is known. Clients send them back unchanged in the assistant message |
+//! | `thinking` | request | Anthropic's `thinking`, with or without `reasoning_effort` |
 //! | `images` | message, delta | generated images, as `image_url` parts with data URLs |
 //! | `top_k` | request | as in Anthropic's API |
-//! | `cache_control` | content parts, tools, tool calls and messages | Anthropic's cache mark |
+//! | `cache_control` | content parts, tools, tool calls and messages | Anthropic's cache marker |
 //! | `is_error` | `tool` messages | the tool failed |
 
 mod api_choice;
@@ -37,15 +37,15 @@ pub(super) use wire::{CallRead, CallWritten, Spoken};
 use super::Codec;
 use crate::canonical::StopReason;
 
-/// Sounds by OpenAI's names for their formats, and by their media types.
+/// OpenAI's audio format names and their media types.
 const SOUNDS: [(&str, &str); 3] = [("wav", "audio/wav"), ("mp3", "audio/mp3"), ("mp3", "audio/mpeg")];
 
-/// The field that bounds a chat's answer.
+/// The request field that limits output tokens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CapField {
-    /// `max_completion_tokens`, which counts reasoning too.
+    /// `max_completion_tokens`, which includes reasoning tokens.
     Newer,
-    /// `max_tokens`, which all others know.
+    /// `max_tokens`, which all other servers support.
     Older,
 }
 
@@ -58,31 +58,31 @@ impl CapField {
     }
 }
 
-/// With which of the fields that not all servers know a chat is written.
+/// Controls the request fields that only some servers support.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ChatFields {
-    /// None: no bound is said.
+    /// The field for the output limit. `None` omits the limit.
     pub(crate) cap: Option<CapField>,
-    /// Whether a stream asks for usage.
+    /// Whether a streaming request sets `stream_options.include_usage`.
     pub(crate) usage_option: bool,
-    /// What was thought in earlier turns.
+    /// Whether thinking from earlier turns is sent.
     pub(crate) thoughts: Thoughts,
 }
 
-/// How much of its thinking a model wants back, as `reasoning_content` of assistants' messages.
+/// Whether a model expects its earlier thinking in the `reasoning_content` of assistant messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Thoughts {
-    /// OpenAI, Groq and Mistral refuse a message that has it.
+    /// OpenAI, Groq and Mistral reject the field.
     Never,
-    /// What there is.
+    /// Sent if the turn has thinking.
     Known,
-    /// In each message, be it empty: without it the request is refused.
+    /// Sent in every assistant message, even if empty. The model rejects the request otherwise.
     Always,
 }
 
 impl Thoughts {
-    /// By the model's name. DeepSeek's guide to its thinking mode and Kimi's API ask for them; the templates of the others look for
-    /// them.
+    /// Derived from the model name. DeepSeek's thinking mode guide and Kimi's API require the field. The chat templates
+    /// of the other listed models use it.
     pub(crate) fn of(model: &str) -> Self {
         let model = model.to_ascii_lowercase();
         let is = |names: &[&str]| names.iter().any(|name| model.contains(name));
@@ -98,12 +98,12 @@ impl Thoughts {
 
 #[cfg(test)]
 impl ChatFields {
-    /// As OpenAI has them.
+    /// The fields that OpenAI supports.
     pub(crate) const OPENAIS: Self =
         Self { cap: Some(CapField::Newer), usage_option: true, thoughts: Thoughts::Never };
 }
 
-/// OpenAI chat completions.
+/// The OpenAI Chat Completions codec.
 pub(crate) const CODEC: Codec = Codec {
     decode_request: decode_request::decode,
     encode_request: encode_request::encode,
@@ -113,7 +113,7 @@ pub(crate) const CODEC: Codec = Codec {
     encoder: |options| Box::new(stream_encoder::Encoder::new(options)),
 };
 
-/// `finish_reason` as OpenAI writes it. A pause is over for a client that does not know pauses.
+/// Encodes `finish_reason`. The API has no value for a pause, so it becomes `stop`.
 const fn finish_reason(reason: StopReason) -> &'static str {
     match reason {
         StopReason::EndTurn | StopReason::StopSequence | StopReason::Pause => "stop",
@@ -123,7 +123,7 @@ const fn finish_reason(reason: StopReason) -> &'static str {
     }
 }
 
-/// Imitators invent words of their own; an unknown one still says that the answer ended.
+/// Decodes `finish_reason`. Compatible servers add their own values, which are treated as a normal end.
 fn stop_reason(finish_reason: &str) -> StopReason {
     match finish_reason {
         "length" => StopReason::MaxTokens,

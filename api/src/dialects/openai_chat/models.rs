@@ -1,8 +1,8 @@
-//! What a model's id tells about the parameters that OpenAI's APIs take for it.
+//! The parameters that each OpenAI model accepts, derived from the model ID.
 //!
 //! | model | efforts |
 //! | --- | --- |
-//! | up to GPT-4, and those for chats (`-chat`) | none: they do not reason, and refuse the field |
+//! | up to GPT-4, and `-chat` variants | none: they do not reason and reject the field |
 //! | o1, o3, o4 | `low` to `high` |
 //! | GPT-5 | `minimal` to `high` |
 //! | GPT-5.1 | `none`, and `low` to `high` |
@@ -10,28 +10,29 @@
 //! | GPT-5.6, GPT-6 Sol and Luna, GPT-6.1 Terra | `none`, and `low` to `max` |
 //! | Astra, GPT-6.1 Sol and later | `low` to `max` |
 //! | `-deep-research` | `medium` |
-//! | `-codex` | `low` to `high`, from `-codex-max` and 5.2 on to `xhigh` |
-//! | `-pro` | `high`; from 5.2 on `medium` to `xhigh` |
+//! | `-codex` | `low` to `high`; up to `xhigh` for `-codex-max` and from 5.2 |
+//! | `-pro` | `high`; `medium` to `xhigh` from 5.2 |
 //!
-//! The API's refusals name what it takes: "Unsupported value: 'minimal' is not supported with the 'gpt-5.1' model. Supported
-//! values are: 'none', 'low', 'medium', and 'high'." The rest is from Codex's model list, OpenAI's deployment checklist
-//! (GPT-5.6) and ComfyUI's reference of its OpenAI node (GPT-6). An unknown later model is never sent `none`.
+//! The API's errors list the accepted values: "Unsupported value: 'minimal' is not supported with the 'gpt-5.1' model.
+//! Supported values are: 'none', 'low', 'medium', and 'high'." The rest is from Codex's model list, OpenAI's deployment
+//! checklist (GPT-5.6) and ComfyUI's reference for its OpenAI node (GPT-6). An unknown later model is never sent
+//! `none`.
 
 use crate::canonical::Effort::{self, High, Low, Max, Medium, Minimal, None as Off, Xhigh};
 
 use crate::tokenizer::is_openais;
 
-/// From here on functions are refused beside `reasoning_effort`, and reasoning is the default: only an effort of `none`
-/// is let through. Both together are for the Responses API.
+/// From this version, reasoning is on by default and chat completions accepts functions only with an effort of `none`.
+/// Using both requires the Responses API.
 const FUNCTIONS_OR_REASONING: (u32, u32) = (5, 4);
 
-/// True for a model that calls functions only while it does not reason. Ids of others, also those of another vendor's
-/// gateway (`openai/gpt-…`), tell nothing.
+/// Whether the model accepts functions only with reasoning disabled. False for other vendors' IDs, including those of
+/// another gateway (`openai/gpt-…`).
 pub(super) fn reasons_or_calls(model: &str) -> bool {
     generation(model) >= FUNCTIONS_OR_REASONING
 }
 
-/// What an upstream is asked for so that it comes nearest to the wish; nothing where the model refuses to be asked.
+/// The closest effort that the model supports, or `None` if the model rejects the field.
 pub(in crate::dialects) fn effort(model: &str, wish: Option<Effort>) -> Option<Effort> {
     let (wish, Some(efforts)) = (wish?, efforts(model).or_else(|| other_vendors_efforts(model))) else {
         return wish;
@@ -39,7 +40,7 @@ pub(in crate::dialects) fn effort(model: &str, wish: Option<Effort>) -> Option<E
     efforts.iter().find(|effort| **effort >= wish).or(efforts.last()).copied()
 }
 
-/// Whether the model reasons when it is asked with this effort: then it takes no samplers, and no texts that end an answer.
+/// Whether the model reasons at this effort. It then rejects sampling parameters and stop sequences.
 pub(in crate::dialects) fn reasons(model: &str, effort: Option<Effort>) -> bool {
     match (efforts(model), effort) {
         (None | Some([]), _) | (Some(_), Some(Off)) => false,
@@ -48,12 +49,12 @@ pub(in crate::dialects) fn reasons(model: &str, effort: Option<Effort>) -> bool 
     }
 }
 
-/// Whether the model can be told not to reason.
 pub(super) fn can_answer_at_once(model: &str) -> bool {
     efforts(model).is_some_and(|efforts| efforts.contains(&Off))
 }
 
-/// Whether it is an OpenAI model with the effort `max`, which only the Responses API accepts: chat completions returns
+/// Whether the model is an OpenAI model with the effort `max`, which only the Responses API accepts: chat completions
+/// returns
 /// "Supported values are: 'low', 'medium', 'high', and 'xhigh'" for gpt-6-astra.
 pub(super) fn has_max_effort(model: &str) -> bool {
     efforts(model).is_some_and(|efforts| efforts.contains(&Max))
@@ -64,7 +65,7 @@ pub(in crate::dialects) fn never_reasons(model: &str) -> bool {
     efforts(model).is_some_and(<[Effort]>::is_empty)
 }
 
-/// The least comes first. None: the name does not tell.
+/// The efforts that an OpenAI model supports, lowest first. `None` if the name is unknown.
 fn efforts(model: &str) -> Option<&'static [Effort]> {
     let (model, generation) = (base_name(model), generation(model));
     if !is_openais(model) && generation < (7, 0) {
@@ -93,7 +94,8 @@ fn efforts(model: &str) -> Option<&'static [Effort]> {
     })
 }
 
-/// The efforts of other models behind OpenAI-compatible APIs, lowest first. `None`: the client's is sent unchanged.
+/// The efforts of other vendors' models behind OpenAI-compatible APIs, lowest first. With `None`, the client's effort
+/// is sent unchanged.
 fn other_vendors_efforts(model: &str) -> Option<&'static [Effort]> {
     let is = |prefixes: &[&str]| prefixes.iter().any(|prefix| model.starts_with(prefix));
     Some(match model {

@@ -1,4 +1,4 @@
-//! Whole chat completions.
+//! Decodes and encodes non-streaming chat completions.
 
 use serde::Serialize;
 
@@ -15,12 +15,12 @@ use crate::error::Malformed;
 
 pub(super) fn decode(body: &[u8]) -> Result<Reply, Malformed> {
     let answer: Answer<'_> = serde_json::from_slice(body).map_err(|error| {
-        Malformed::new(format!("The upstream's answer is not a chat completion: {error}."))
+        Malformed::new(format!("Invalid Chat Completions response: {error}."))
     })?;
     let mut choice = answer.choices.into_iter().flatten().next();
     let logprobs = choice.as_mut().and_then(|choice| choice.logprobs.take());
     let Some((message, finish)) = choice.and_then(|c| c.message.map(|m| (m, c.finish_reason))) else {
-        let message = "The upstream's answer is not a chat completion: it has no choice with a message.";
+        let message = "Invalid Chat Completions response: no choice has a message.";
         return Err(Malformed::at("choices", message));
     };
     let refused = message.refusal.as_ref().is_some_and(|refusal| !refusal.is_empty());
@@ -38,7 +38,7 @@ pub(super) fn decode(body: &[u8]) -> Result<Reply, Malformed> {
     })
 }
 
-/// OpenAI says `stop` beside a refusal's text, and beside calls of a tool that was forced by name.
+/// Corrects the stop reason. OpenAI reports `stop` for a refusal, and for a call of a tool that was forced by name.
 fn settled(reason: StopReason, refused: bool, blocks: &[Block]) -> StopReason {
     if refused && reason == StopReason::EndTurn {
         return StopReason::Refusal;
@@ -52,7 +52,7 @@ fn blocks(message: Said<'_>, ids: &mut CallIds) -> Vec<Block> {
     let bare = said(message.reasoning_content).or(said(message.reasoning)).or(said(Some(thought)));
     let signed = message.thinking_blocks.into_iter().flatten().filter_map(thinking);
     let mut blocks: Vec<Block> = signed.collect();
-    // The blocks repeat the bare text, unless none of them is readable.
+    // The blocks contain the same thinking, so the plain text is used only if no block is readable.
     if !blocks.iter().any(|block| matches!(block, Block::Thinking { .. })) {
         blocks.extend(bare.map(|text| Block::Thinking { text, signature: None }));
     }

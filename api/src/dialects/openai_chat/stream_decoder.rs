@@ -1,7 +1,7 @@
-//! Reads a chat-completions stream, OpenAI's own and its imitators'.
+//! Decodes a chat completions stream from OpenAI or a compatible server.
 //!
-//! Known oddities that are read as what they mean: a first chunk without id or choices (Azure), `content: null`, calls
-//! without an id, two calls under one index or one id, usage in any chunk, an error object in place of a chunk.
+//! These deviations are tolerated: a first chunk without an ID or choices (Azure), `content: null`, calls without an
+//! ID, two calls with the same index or ID, usage in any chunk, and an error object instead of a chunk.
 
 use serde::Deserialize;
 
@@ -17,24 +17,24 @@ use crate::error::{ErrorKind, Malformed};
 #[derive(Default)]
 pub(super) struct Decoder {
     phase: Phase,
-    /// Thinking that no signature has closed yet came as plain text.
+    /// Whether unsigned thinking has arrived as plain text since the last signature.
     thinking: bool,
     calls: Vec<Call>,
     ids: CallIds,
 }
 
-/// How far the answer has come.
+/// The progress of the response.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Phase {
     #[default]
     Awaited,
     Begun,
-    /// The model said why it declines.
+    /// The model sent refusal text.
     Refused,
     Stopped,
 }
 
-/// A call that has begun.
+/// A tool call that has started.
 struct Call {
     upstream_index: u64,
     upstream_id: Option<String>,
@@ -43,7 +43,8 @@ struct Call {
 }
 
 impl Call {
-    /// Whether a piece under this call's index is another call's: no call has two names, or arguments after its end.
+    /// Whether a delta with this call's index starts a new call. A call cannot change its name or get arguments after
+    /// they are complete.
     fn is_over(&self, id: Option<&String>, name: &str, arguments: &str) -> bool {
         let renamed = !name.is_empty() && !self.name.is_empty() && *name != self.name;
         let named_again =
@@ -70,7 +71,7 @@ impl EventDecoder for Decoder {
             return Ok(());
         }
         let chunk: Answer<'_> = serde_json::from_slice(data).map_err(|error| {
-            Malformed::new(format!("The upstream's stream holds no chat completion chunk: {error}."))
+            Malformed::new(format!("Invalid Chat Completions stream event: {error}."))
         })?;
         if let Some(error) = chunk.error {
             out.push(failure(error.get()));
@@ -89,7 +90,7 @@ impl EventDecoder for Decoder {
             });
         }
         for choice in choices {
-            // The gateway asks for one answer only.
+            // The gateway requests only one choice.
             if choice.index.0.unwrap_or(0) == 0 {
                 self.choice(choice, out);
             }
@@ -131,7 +132,7 @@ impl Decoder {
             self.thinking_block(block, out);
         }
         if let Some(text) = said(Some(text)) {
-            // The answer has begun, so the thinking before it will not be signed any more.
+            // Once text starts, the preceding thinking will not get a signature.
             self.thinking = false;
             out.push(Event::Text(text));
         }
@@ -145,7 +146,7 @@ impl Decoder {
         }
     }
 
-    /// The block repeats text that came as `reasoning_content`; only its signature is news then.
+    /// If the block repeats text that already arrived as `reasoning_content`, only its signature is emitted.
     fn thinking_block(&mut self, block: ThinkingRead<'_>, out: &mut Vec<Event>) {
         out.extend(said(block.data).map(|data| Event::RedactedThinking { data }));
         if !self.thinking {

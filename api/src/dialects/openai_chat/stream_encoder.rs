@@ -1,4 +1,4 @@
-//! Writes a chat-completions stream: chunks, a chunk with the finish reason, usage if asked for, `[DONE]`.
+//! Encodes a chat completions stream: content chunks, a chunk with the finish reason, usage if requested, and `[DONE]`.
 
 use http::StatusCode;
 use serde::{Serialize, Serializer};
@@ -12,7 +12,7 @@ use crate::endpoint::Dialect;
 use crate::error::{ApiError, ErrorKind};
 
 pub(super) struct Encoder {
-    /// The client asked for the usage chunk.
+    /// Whether the client requested the usage chunk.
     show_usage: bool,
     id: String,
     model: String,
@@ -20,7 +20,7 @@ pub(super) struct Encoder {
     usage: Option<Usage>,
     started: bool,
     stopped: bool,
-    /// Thinking since the last signature: a signed block is sent whole.
+    /// The thinking since the last signature, buffered because a signed block is sent complete.
     thinking: String,
     /// How many thinking blocks were sent.
     blocks: usize,
@@ -39,7 +39,7 @@ struct Chunk<'a> {
     usage: ShownUsage,
 }
 
-/// A client that asks for usage gets `null` in all chunks but the last.
+/// A chunk's `usage`. If the client requested usage, it is `null` in all chunks except the last.
 #[derive(Clone, Copy)]
 enum ShownUsage {
     Hidden,
@@ -147,7 +147,7 @@ impl EventEncoder for Encoder {
                 self.start(out);
             }
             Event::Text(text) => {
-                // The answer has begun, so the thinking before it will not be signed any more.
+                // Once text starts, the preceding thinking will not get a signature.
                 self.thinking.clear();
                 self.delta(Delta::text(text), out);
             }
@@ -202,7 +202,7 @@ impl Encoder {
         }
     }
 
-    /// The first chunk names the role.
+    /// Sends the first chunk, which has the role.
     fn start(&mut self, out: &mut Vec<u8>) {
         if !self.started {
             self.started = true;
@@ -269,7 +269,7 @@ impl Encoder {
     }
 }
 
-/// No `[DONE]` follows: clients take it for success.
+/// Writes an error. No `[DONE]` follows, because clients treat it as success.
 fn fail(message: &str, kind: ErrorKind, out: &mut Vec<u8>) {
     let error = ApiError {
         status: StatusCode::BAD_GATEWAY,
@@ -279,7 +279,7 @@ fn fail(message: &str, kind: ErrorKind, out: &mut Vec<u8>) {
         param: None,
     };
     out.extend_from_slice(b"data: ");
-    // The body in this dialect names no request.
+    // Error bodies in this dialect have no request ID.
     out.extend_from_slice(&error.render(Dialect::OpenAi, ""));
     out.extend_from_slice(b"\n\n");
 }

@@ -1,4 +1,4 @@
-//! What chat completions look like on the wire, whole and streamed: the parts that both share.
+//! Wire types shared by streaming and non-streaming chat completions.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -13,7 +13,7 @@ use crate::dialects::likelihoods::{TokenRead, TokenWritten};
 use crate::dialects::writer::long;
 use crate::passthrough::{Groqs, OpenAiTokens};
 
-/// A whole answer or a chunk of one; chunks say `delta` where answers say `message`.
+/// A response or a stream chunk. A chunk has `delta` where a response has `message`.
 #[derive(Deserialize)]
 pub(super) struct Answer<'a> {
     #[serde(borrow, default)]
@@ -26,7 +26,7 @@ pub(super) struct Answer<'a> {
     pub(super) choices: Option<Vec<Choice<'a>>>,
     pub(super) usage: Option<OpenAiTokens>,
     pub(super) x_groq: Option<Groqs>,
-    /// Some upstreams report a failure in place of a chunk.
+    /// Some upstreams send an error instead of a chunk.
     #[serde(borrow)]
     pub(super) error: Option<&'a RawValue>,
 }
@@ -45,7 +45,7 @@ pub(super) struct Choice<'a> {
     pub(super) logprobs: Option<LogprobsRead<'a>>,
 }
 
-/// How likely the text's tokens were.
+/// The logprobs of the text's tokens.
 #[derive(Deserialize)]
 pub(super) struct LogprobsRead<'a> {
     #[serde(borrow)]
@@ -65,14 +65,14 @@ pub(super) struct LogprobsWritten<'a> {
 }
 
 impl<'a> LogprobsWritten<'a> {
-    /// None where nothing was asked for.
+    /// Returns `None` if there are no logprobs.
     pub(super) fn of(chosen: &'a [Chosen]) -> Option<Self> {
         let content = chosen.iter().map(TokenWritten::from).collect();
         (!chosen.is_empty()).then_some(Self { content, refusal: None })
     }
 }
 
-/// What the assistant said.
+/// An assistant message or a delta of one.
 #[derive(Deserialize)]
 pub(super) struct Said<'a> {
     #[serde(borrow)]
@@ -91,7 +91,8 @@ pub(super) struct Said<'a> {
     pub(super) images: serde_json::Value,
 }
 
-/// Content: text, or a list of parts, as Mistral's reasoning models send it: `text`, and `thinking` that is such a list in itself.
+/// Message content: a string, or a list of parts. Mistral's reasoning models send `text` parts and `thinking` parts,
+/// which contain a nested list.
 #[derive(Default)]
 pub(in crate::dialects) struct Spoken<'a> {
     pub(in crate::dialects) text: Text<'a>,
@@ -168,7 +169,7 @@ pub(in crate::dialects) struct FunctionRead<'a> {
     pub(in crate::dialects) arguments: Option<Text<'a>>,
 }
 
-/// A whole call, in an assistant's message of a request as in an answer.
+/// A complete tool call, in a request's assistant message or in a response.
 #[derive(Serialize)]
 pub(in crate::dialects) struct CallWritten<'a> {
     id: &'a str,
@@ -189,7 +190,7 @@ impl<'a> CallWritten<'a> {
     }
 }
 
-/// `usage` as OpenAI writes it.
+/// `usage` in OpenAI's format.
 #[derive(Serialize)]
 pub(super) struct UsageWritten {
     prompt_tokens: u64,
@@ -234,7 +235,8 @@ impl From<Usage> for UsageWritten {
     }
 }
 
-/// One element of `thinking_blocks`. In a stream it has an index: OpenAI's own client joins lists by it and fails without.
+/// One element of `thinking_blocks`. In a stream it needs an index, because OpenAI's SDK merges lists by index and
+/// fails without one.
 #[derive(Serialize)]
 #[serde(tag = "type", rename_all = "snake_case")]
 pub(super) enum ThinkingWritten<'a> {

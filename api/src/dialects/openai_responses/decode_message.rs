@@ -1,4 +1,4 @@
-//! A client's input items into turns: what the assistant said, thought and called without a pause is one turn.
+//! Decodes the input items of a Responses request. Consecutive assistant messages, reasoning and calls form one turn.
 
 use std::borrow::Cow;
 
@@ -12,18 +12,18 @@ use crate::dialects::openai_chat::{data_url, is_pdf, object};
 use crate::dialects::sealed::Sealed;
 use crate::error::Untranslatable;
 
-/// What clients echo from answers they got, and who else took part.
+/// Fields that clients copy from earlier responses, and participant metadata.
 const HARMLESS_IN_ITEM: &[&str] =
     &["id", "status", "phase", "caller", "created_by", "execution", "name", "namespace", "role"];
 
-/// Hints inside parts, and what an answer's text came with.
+/// Hints inside parts, and annotations copied from earlier responses.
 const HARMLESS_IN_PART: &[&str] = &["annotations", "detail", "logprobs", "prompt_cache_breakpoint"];
 
-/// What OpenAI ran for an earlier answer: the answer's text tells what came of it.
+/// Items from server-side tools. They are dropped, because the response text has the outcome.
 const RAN_AT_OPENAI: [&str; 5] =
     ["web_search_call", "file_search_call", "code_interpreter_call", "mcp_call", "mcp_list_tools"];
 
-/// Reads `items` in their order. Tools that come with them join the others.
+/// Decodes `items` in order. Tools defined in the items are added to `tools`.
 pub(super) fn turns(items: Objects<'_>, tools: &mut Toolbox) -> Result<Vec<Turn>, Untranslatable> {
     let mut turns: Vec<Turn> = Vec::new();
     for item in items {
@@ -45,7 +45,7 @@ fn read(mut item: Fields<'_>, tools: &mut Toolbox) -> Result<(Role, Vec<Part>), 
     let read = match kind.as_deref() {
         None | Some("message") => message(&mut item)?,
         Some("reasoning") => (Role::Assistant, reasoning(&mut item)?),
-        // Its other fields describe how the image was made.
+        // The item's other fields only describe how the image was generated.
         Some("image_generation_call") => {
             let format: Option<String> = item.optional("output_format")?;
             let data = item.optional::<String>("result")?.filter(|data| !data.is_empty());
@@ -85,11 +85,11 @@ fn read(mut item: Fields<'_>, tools: &mut Toolbox) -> Result<(Role, Vec<Part>), 
         }
         Some("item_reference") => {
             return Err(
-                item.refuse("type", "nothing is stored that it could refer to; send the item itself.")
+                item.refuse("type", "the gateway does not store items; send the item itself.")
             );
         }
         Some(kind) => {
-            return Err(item.refuse("type", &format!("items of type `{kind}` cannot be carried.")));
+            return Err(item.refuse("type", &format!("items of type `{kind}` are not supported.")));
         }
     };
     item.ignore(HARMLESS_IN_ITEM);
@@ -97,8 +97,8 @@ fn read(mut item: Fields<'_>, tools: &mut Toolbox) -> Result<(Role, Vec<Part>), 
     Ok(read)
 }
 
-/// A tool search that OpenAI ran within one assistant turn (`ResponseToolSearchCall` in its SDK). Other models get the
-/// tools it found, and no call.
+/// Whether OpenAI ran this tool search within one assistant turn (`ResponseToolSearchCall` in its SDK). Other models
+/// get only the tools that it found, not the call.
 fn is_hosted(item: &Fields<'_>) -> bool {
     !item.has("call_id") || item.look("execution") == Some(r#""server""#)
 }
@@ -109,7 +109,7 @@ fn message(item: &mut Fields<'_>) -> Result<(Role, Vec<Part>), Untranslatable> {
         "system" | "developer" => Role::System,
         "user" => Role::User,
         "assistant" => Role::Assistant,
-        _ => return Err(item.refuse("role", &format!("`{role}` is not a role that can be carried."))),
+        _ => return Err(item.refuse("role", &format!("`{role}` is not a supported role."))),
     };
     Ok((role, content(item, "content")?))
 }
@@ -131,7 +131,7 @@ fn part(mut fields: Fields<'_>) -> Result<Part, Untranslatable> {
         "refusal" => Content::Text(fields.required("refusal")?),
         "input_image" => Content::Image(image(&mut fields)?),
         "input_file" => Content::Document(file(&mut fields)?),
-        _ => return Err(fields.refuse("type", &format!("parts of type `{kind}` cannot be carried."))),
+        _ => return Err(fields.refuse("type", &format!("parts of type `{kind}` are not supported."))),
     };
     let part = Part { content, cache: fields.json("cache_control")?, place: fields.place() };
     fields.ignore(HARMLESS_IN_PART);
@@ -168,7 +168,7 @@ fn file(part: &mut Fields<'_>) -> Result<Document, Untranslatable> {
     }
 }
 
-/// Files by id live in the client's account at OpenAI, where no other provider can read them.
+/// Refuses `file_id`. It refers to the client's OpenAI account, which other providers cannot read.
 fn by_id(part: &mut Fields<'_>, instead: &str) -> Result<(), Untranslatable> {
     let why = format!("a file stored at one provider cannot be read by another; {instead}");
     part.only("file_id", &[], &why)
@@ -192,7 +192,7 @@ fn result(item: &mut Fields<'_>, parts: Vec<Part>) -> Result<Part, Untranslatabl
     Ok(plain(content, item.place()))
 }
 
-/// What was found is given with the tools, so the model is told the names.
+/// Adds the tools that a search found to the request, and returns a tool result that lists their names.
 fn found(item: &mut Fields<'_>, tools: &mut Toolbox) -> Result<Part, Untranslatable> {
     let before = tools.tools.len();
     tools.add(item.objects("tools")?)?;
@@ -206,7 +206,7 @@ fn found(item: &mut Fields<'_>, tools: &mut Toolbox) -> Result<Part, Untranslata
     result(item, vec![text])
 }
 
-/// The summary, or where a model hides nothing its thinking itself; and what proves to its vendor that it is its own.
+/// Decodes a reasoning item: its summary, or else its full thinking, and the vendor's signature.
 fn reasoning(item: &mut Fields<'_>) -> Result<Vec<Part>, Untranslatable> {
     let id: String = item.optional("id")?.unwrap_or_default();
     let (summary, said) = (texts(item, "summary")?, texts(item, "content")?);

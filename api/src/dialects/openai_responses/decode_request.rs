@@ -1,4 +1,4 @@
-//! A client's request into the canonical model: everything but the input.
+//! Decodes a Responses request into the canonical model. `decode_message` handles the input.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -14,7 +14,7 @@ use crate::dialects::openai_chat::{tier, tool_choice};
 use crate::dialects::own;
 use crate::error::Untranslatable;
 
-/// Fields that only help the provider, bound what only its own tools do, or are for what is stored there.
+/// Provider hints, limits on server-side tools, and settings for state stored at OpenAI.
 const HARMLESS: &[&str] = &[
     "client_metadata",
     "context_management",
@@ -29,7 +29,7 @@ const HARMLESS: &[&str] = &[
     "truncation",
 ];
 
-/// What an answer repeats of its request.
+/// The request fields that a response echoes.
 const REPEATED: [&str; 15] = [
     "instructions",
     "max_output_tokens",
@@ -48,10 +48,11 @@ const REPEATED: [&str; 15] = [
     "user",
 ];
 
-/// An answer repeats no field that is longer: it would be kept until the end, and be sent three times in a stream.
+/// Longer fields are not echoed. They would stay in memory until the response ends, and be sent three times in a
+/// stream.
 const MAX_REPEATED_BYTES: usize = 64 * 1024;
 
-/// What `include` may ask for that no other provider has.
+/// The `include` value that requests logprobs.
 pub(super) const LOGPROBS: &str = "message.output_text.logprobs";
 
 pub(super) fn decode(body: &[u8]) -> Result<Request, Untranslatable> {
@@ -102,23 +103,24 @@ fn repeated(fields: &Fields<'_>) -> Result<BTreeMap<&'static str, Json>, Untrans
         let Some(value) = fields.look(name).filter(|value| value.len() <= MAX_REPEATED_BYTES) else {
             continue;
         };
-        // A line's end would end an event's data. Inside texts JSON has none.
+        // A line break would end an SSE `data` line. JSON strings cannot contain raw line breaks, so replacing them is
+        // safe.
         short.insert(name, fields.checked(name, value.replace(['\n', '\r'], " "))?);
     }
     Ok(short)
 }
 
-/// Fields whose harmless values say what is so anyway.
+/// Refuses fields that no other format supports, unless they have their default value.
 fn refuse_what_nobody_carries(fields: &mut Fields<'_>) -> Result<(), Untranslatable> {
-    const NOT_STORED: &str = "no answer is stored; send the whole conversation as `input`.";
+    const NOT_STORED: &str = "responses are not stored; send the whole conversation as `input`.";
     fields.only("previous_response_id", &[], NOT_STORED)?;
     fields.only("conversation", &[], NOT_STORED)?;
-    fields.only("background", &["false"], "answers are not made in the background.")?;
+    fields.only("background", &["false"], "background mode is not supported.")?;
     fields.only("prompt", &[], "prompts stored at OpenAI cannot be read.")
 }
 
-/// How many others are told says nothing without the wish. What else can be included is about tools that run at OpenAI, or is
-/// there anyway.
+/// `top_logprobs` has no effect unless `include` requests logprobs. Other `include` values concern server-side tools or
+/// data that is always returned.
 fn likelihoods(fields: &mut Fields<'_>) -> Result<Option<Likelihoods>, Untranslatable> {
     let place = fields.path_of("include");
     let others = fields.optional("top_logprobs")?.unwrap_or(0);
@@ -126,7 +128,7 @@ fn likelihoods(fields: &mut Fields<'_>) -> Result<Option<Likelihoods>, Untransla
     Ok(include.iter().any(|wish| wish == LOGPROBS).then_some(Likelihoods { others, place }))
 }
 
-/// The instructions come first, whatever the input begins with.
+/// Decodes `instructions`, then the input.
 fn turns(fields: &mut Fields<'_>, tools: &mut Toolbox) -> Result<Vec<Turn>, Untranslatable> {
     let mut turns = Vec::new();
     if let Some(text) = fields.optional::<String>("instructions")?.filter(|text| !text.is_empty()) {
@@ -152,7 +154,7 @@ fn named_tool(mut choice: Fields<'_>) -> Result<ToolChoice, Untranslatable> {
         return choice.finish().map(|()| ToolChoice::Auto);
     }
     if !matches!(&*kind, "function" | "custom") {
-        return Err(choice.refuse("type", &format!("`{kind}` is not a choice that can be carried.")));
+        return Err(choice.refuse("type", &format!("`{kind}` is not a supported tool choice.")));
     }
     let namespace: Option<String> = choice.optional("namespace")?;
     let name: String = choice.required("name")?;
@@ -160,7 +162,7 @@ fn named_tool(mut choice: Fields<'_>) -> Result<ToolChoice, Untranslatable> {
     Ok(ToolChoice::Named(known_as(namespace.as_deref(), &name)))
 }
 
-/// A client that asks for a summary wants to see the thinking.
+/// Decodes `reasoning`. Requesting a summary makes the thinking visible.
 fn reasoning(fields: &mut Fields<'_>) -> Result<Reasoning, Untranslatable> {
     let Some(mut wish) = fields.object("reasoning")? else {
         return Ok(Reasoning::default());
@@ -174,8 +176,8 @@ fn reasoning(fields: &mut Fields<'_>) -> Result<Reasoning, Untranslatable> {
     };
     let old: Option<String> = wish.optional("generate_summary")?;
     let summary = wish.optional::<String>("summary")?.or(old);
-    wish.only("mode", &[r#""standard""#], "others have no such mode.")?;
-    // Which of the earlier thinking is read again is each provider's own rule.
+    wish.only("mode", &[r#""standard""#], "only the standard reasoning mode is supported.")?;
+    // Each provider has its own rule for reusing earlier thinking.
     wish.ignore(&["context"]);
     wish.finish()?;
     let display = summary.map(|_| "summarized".to_owned());
@@ -185,7 +187,7 @@ fn reasoning(fields: &mut Fields<'_>) -> Result<Reasoning, Untranslatable> {
     })
 }
 
-/// `verbosity` is a hint.
+/// Decodes `text.format`. `verbosity` is a hint and is dropped.
 fn format(fields: &mut Fields<'_>) -> Result<Option<OutputFormat>, Untranslatable> {
     let Some(mut text) = fields.object("text")? else {
         return Ok(None);
@@ -207,7 +209,7 @@ fn format(fields: &mut Fields<'_>) -> Result<Option<OutputFormat>, Untranslatabl
             strict: format.optional("strict")?,
         })),
         _ => {
-            return Err(format.refuse("type", &format!("`{kind}` is not a format that can be carried.")));
+            return Err(format.refuse("type", &format!("`{kind}` is not a supported format.")));
         }
     };
     format.finish()?;

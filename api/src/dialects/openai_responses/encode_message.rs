@@ -1,6 +1,6 @@
-//! Turns for a Responses upstream: an item for each message, thought, call and result.
+//! Encodes turns for a Responses upstream, with one item for each message, reasoning block, tool call and result.
 //!
-//! Only OpenAI's own thinking is sent: it refuses what it has not encrypted itself.
+//! Only OpenAI's own reasoning is sent, because OpenAI rejects content that it did not encrypt.
 
 use serde::{Serialize, Serializer};
 
@@ -12,7 +12,7 @@ use crate::dialects::refuse;
 use crate::dialects::writer::long;
 use crate::error::Untranslatable;
 
-/// The API wants a file to have a name.
+/// The API requires a file name.
 const DEFAULT_FILE_NAME: &str = "document.pdf";
 
 #[derive(Serialize)]
@@ -55,7 +55,7 @@ pub(super) enum File<'a> {
     Sent { filename: &'a str, file_data: Url<'a> },
 }
 
-/// One text is sent as a string, which every imitator of the API understands.
+/// A tool's output. A single text part is sent as a string, which every compatible server accepts.
 pub(super) struct Output<'a> {
     parts: Vec<WirePart<'a>>,
 }
@@ -90,7 +90,7 @@ fn push<'a>(role: &'static str, part: &'a Part, items: &mut Vec<Item<'a>>) -> Re
         Content::Text(text) if text.is_empty() => return Ok(()),
         Content::Text(_) | Content::Image(_) | Content::Document(_) | Content::Sound(_) => {
             let part = said(role, part)?;
-            // What one party says at once is one message.
+            // Consecutive parts of the same role form one message.
             if let Some(Item::Message { role: last, content }) = items.last_mut()
                 && *last == role
             {
@@ -119,7 +119,7 @@ fn push<'a>(role: &'static str, part: &'a Part, items: &mut Vec<Item<'a>>) -> Re
     Ok(())
 }
 
-/// The API has no flag for a failed tool, so the text says it.
+/// The API has no error flag for tool results, so the text gets an `Error:` prefix.
 fn failed(mut parts: Vec<WirePart<'_>>) -> Vec<WirePart<'_>> {
     if let Some(WirePart::InputText { text }) = parts.first_mut()
         && let Said::Text(said) = *text
@@ -135,16 +135,16 @@ fn said<'a>(role: &str, part: &'a Part) -> Result<WirePart<'a>, Untranslatable> 
     match &part.content {
         Content::Text(text) if role == "assistant" => Ok(WirePart::OutputText { text: Said::Text(text) }),
         Content::Text(text) => Ok(WirePart::InputText { text: Said::Text(text) }),
-        Content::Sound(_) => Err(refuse(part, "its API does not listen to sound.")),
+        Content::Sound(_) => Err(refuse(part, "audio input is not supported.")),
         Content::Image(_) | Content::Document(_) if role != "user" => {
-            Err(refuse(part, "only a user's message holds images and files."))
+            Err(refuse(part, "only user messages can contain images and files."))
         }
         Content::Image(image) => Ok(WirePart::InputImage { image_url: url(image), detail: "auto" }),
         Content::Document(document) => Ok(file(document)),
         Content::Thinking { .. }
         | Content::RedactedThinking { .. }
         | Content::ToolCall { .. }
-        | Content::ToolResult { .. } => Err(refuse(part, "a tool's result holds text, images and files.")),
+        | Content::ToolResult { .. } => Err(refuse(part, "a tool result must be text, images or files.")),
     }
 }
 

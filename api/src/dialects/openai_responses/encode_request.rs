@@ -1,4 +1,4 @@
-//! A canonical request for a Responses upstream: everything but the input.
+//! Encodes a canonical request for a Responses upstream. `encode_message` handles the input.
 
 use std::borrow::Cow;
 
@@ -11,7 +11,7 @@ use crate::dialects::openai_chat::{self, DEFAULT_SCHEMA_NAME, MAX_USER_BYTES, ma
 use crate::dialects::{EncodeTarget, schema, written};
 use crate::error::Untranslatable;
 
-/// What the next turn needs, since nothing is stored.
+/// Requests encrypted reasoning. The next turn needs it, because nothing is stored.
 const ENCRYPTED: &str = "reasoning.encrypted_content";
 
 #[derive(Serialize)]
@@ -101,13 +101,13 @@ enum Format<'a> {
 
 pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec<u8>, Untranslatable> {
     if !request.stop.is_empty() {
-        let message = "`stop` cannot be translated for this model: its API has no texts that end an answer.";
+        let message = "`stop` cannot be translated for this model: its API has no stop sequences.";
         return Err(Untranslatable::at("stop", message));
     }
     let effort = openai_chat::effort(target.model, request.reasoning.in_efforts());
     let takes_samplers = !openai_chat::reasons(target.model, effort);
     let (has_tools, likelihoods) = (!request.tools.is_empty(), request.likelihoods.as_ref());
-    // Otherwise: "Encrypted content is not supported with this model".
+    // Non-reasoning models return "Encrypted content is not supported with this model".
     let encrypted = (!openai_chat::never_reasons(target.model)).then_some(ENCRYPTED);
     let body = Body {
         model: target.model,
@@ -117,7 +117,7 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
         store: false,
         include: encrypted.into_iter().chain(likelihoods.map(|_| LOGPROBS)).collect(),
         top_logprobs: likelihoods.map(|wish| wish.others).filter(|others| *others > 0),
-        // The other samplers have no field here, and are hints on how to draw like these.
+        // The other sampling parameters are dropped: the API has no such fields, and they are only hints.
         temperature: request.sampling.temperature.filter(|_| takes_samplers),
         top_p: request.sampling.top_p.filter(|_| takes_samplers),
         tools: tools(request, target.model),
@@ -149,7 +149,7 @@ fn tools<'a>(request: &'a Request, model: &str) -> Vec<AnyTool<'a>> {
     tools
 }
 
-/// Here a function is strict unless it says otherwise; everywhere else it is the other way round.
+/// Always sets `strict`, because it defaults to true in this API and to false in the others.
 fn tool(tool: &Tool) -> WireTool<'_> {
     let Tool { name, description, schema: parameters, strict, cache: _ } = tool;
     WireTool {
@@ -170,7 +170,7 @@ fn tool_choice(choice: &ToolChoice) -> WireChoice<'_> {
     }
 }
 
-/// Summaries are for organisations that OpenAI has verified, so they are asked for only where the client wants them.
+/// OpenAI offers summaries only to verified organizations, so they are requested only if the client asks for them.
 fn reasoning(wish: &Reasoning, effort: Option<Effort>) -> Option<WireReasoning> {
     let effort = effort.map(Effort::word);
     let summary = (wish.display.as_deref() == Some("summarized")).then_some("auto");

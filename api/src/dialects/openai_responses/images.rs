@@ -4,7 +4,7 @@ use crate::canonical::{Image, ImageOutput};
 use crate::dialects::fields::Fields;
 use crate::error::Untranslatable;
 
-/// Settings of OpenAI's own image models. The output item names the actual format.
+/// Settings for OpenAI's image models, which are dropped. The output item reports the actual format.
 const HINTS: &[&str] = &[
     "action",
     "input_fidelity",
@@ -16,7 +16,7 @@ const HINTS: &[&str] = &[
     "quality",
 ];
 
-/// Reads the tool.
+/// Decodes the `image_generation` tool.
 pub(super) fn tool(mut tool: Fields<'_>) -> Result<ImageOutput, Untranslatable> {
     let aspect_ratio = match tool.optional::<String>("size")?.as_deref() {
         None | Some("auto") => None,
@@ -32,7 +32,8 @@ pub(super) fn tool(mut tool: Fields<'_>) -> Result<ImageOutput, Untranslatable> 
     Ok(ImageOutput { aspect_ratio, place })
 }
 
-/// An item's `result`. Clients may send it back without `output_format`; then the file's magic number decides.
+/// Decodes an item's `result`. If a client sends it back without `output_format`, the file's magic number determines
+/// the type.
 pub(super) fn read(data: String, format: Option<&str>) -> Image {
     let subtype = match format {
         Some("svg") => "svg+xml",

@@ -1,11 +1,11 @@
-//! OpenAI's Responses API, as client format and as upstream format.
+//! OpenAI's Responses API, as a client format and as an upstream format.
 //!
-//! An answer here is a list of items: messages, reasoning and calls, each with an id. It repeats the request's settings, and
-//! calls tools by their client's names, so a request leaves an [`Echo`](crate::canonical::Echo) for its answer.
+//! A response is a list of items: messages, reasoning and tool calls, each with an ID. It echoes the request's settings
+//! and uses the client's tool names, so that data is retained from the request.
 //!
-//! Nothing is stored: `store` is taken for the hint that its default is, answers say `store: false`, and what refers to an
-//! earlier answer is refused. Clients hold conversations by sending reasoning back, whose `encrypted_content` carries
-//! the signatures of other vendors' models.
+//! Nothing is stored. `store` is treated as a hint, responses have `store: false`, and references to earlier responses
+//! are refused. Clients continue a conversation by sending reasoning items back, whose `encrypted_content` holds other
+//! vendors' signatures.
 
 mod decode_message;
 mod decode_request;
@@ -22,10 +22,10 @@ mod wire;
 
 use super::Codec;
 
-/// Parts of a summary are paragraphs.
+/// The parts of a summary are joined as paragraphs.
 const BETWEEN_SUMMARIES: &str = "\n\n";
 
-/// OpenAI responses.
+/// The OpenAI Responses codec.
 pub(crate) const CODEC: Codec = Codec {
     decode_request: decode_request::decode,
     encode_request: encode_request::encode,

@@ -1,4 +1,4 @@
-//! Whole answers.
+//! Decodes and encodes non-streaming responses of the Responses API.
 
 use super::signature;
 use super::wire::{Answer, ItemRead, ItemWritten, ResponseWritten, Status, item_id};
@@ -10,12 +10,12 @@ use crate::error::{ApiError, Malformed};
 
 pub(super) fn decode(body: &[u8]) -> Result<Reply, Malformed> {
     let mut answer: Answer<'_> = serde_json::from_slice(body)
-        .map_err(|error| Malformed::new(format!("The upstream's answer is not a response: {error}.")))?;
+        .map_err(|error| Malformed::new(format!("Invalid Responses API response: {error}.")))?;
     if answer.error.0 {
         return Err(Malformed::at("error", ApiError::of_event(body).message));
     }
     let Some(mut output) = answer.output.take() else {
-        let message = "The upstream's answer is not a response: it has no output.";
+        let message = "Invalid Responses API response: `output` is missing.";
         return Err(Malformed::at("output", message));
     };
     let created_s = answer.created_at.0.unwrap_or(0);
@@ -38,7 +38,7 @@ pub(super) fn decode(body: &[u8]) -> Result<Reply, Malformed> {
     })
 }
 
-/// The status alone tells neither a refusal nor calls.
+/// Corrects the stop reason. The response status does not indicate refusals or tool calls.
 pub(super) fn settled(reason: StopReason, refused: bool, asked: ToolsAsked) -> StopReason {
     if refused && reason == StopReason::EndTurn { StopReason::Refusal } else { reason.or_tool_use(asked) }
 }
@@ -47,7 +47,8 @@ fn is_refusal(item: &ItemRead<'_>) -> bool {
     item.content.iter().flatten().any(|part| !part.refusal.is_empty())
 }
 
-/// Except for images, what runs at the provider is over when the answer comes, and says nothing to others' clients.
+/// Decodes an output item. Items from server-side tools are dropped, except images: they have already run, and other
+/// dialects cannot represent them.
 fn blocks(item: ItemRead<'_>, ids: &mut CallIds) -> Vec<Block> {
     match &*item.r#type {
         "message" => {
@@ -81,11 +82,11 @@ pub(super) fn encode(reply: &Reply, echo: &Echo) -> Vec<u8> {
     let blocks = reply.blocks.iter().enumerate();
     let ids: Vec<String> = blocks.map(|(index, block)| item_id(block, &reply.id, index)).collect();
     let last = ids.len().saturating_sub(1);
-    // Who tells how likely the tokens were has one text.
+    // Upstreams that return logprobs produce a single text block.
     let text = reply.blocks.iter().position(|block| matches!(block, Block::Text(_)));
     let items = ids.iter().zip(&reply.blocks).enumerate().map(|(index, (id, block))| {
         let chosen: &[Chosen] = if text == Some(index) { &reply.chosen } else { &[] };
-        // What was cut short is the last one.
+        // Only the last item can be truncated.
         let status = if index == last { status.word() } else { "completed" };
         ItemWritten::of((id, status), (block, chosen), echo)
     });

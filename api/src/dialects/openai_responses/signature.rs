@@ -1,23 +1,24 @@
-//! What stands in a reasoning item's `encrypted_content`: OpenAI's own as it is, and what others signed sealed.
+//! The contents of a reasoning item's `encrypted_content`: OpenAI's data unchanged, and other vendors' signatures in an
+//! envelope.
 
 use std::borrow::Cow;
 
 use crate::dialects::sealed::{self, Sealed};
 
-/// What OpenAI's begin with where others stand, too.
+/// The prefix of OpenAI's signatures in the canonical model.
 const OPENAI: &str = "openai:";
 
-/// Reads the `encrypted_content` of the reasoning `id`, which OpenAI wants back with it.
+/// Decodes `encrypted_content`. The item's `id` is kept with it, because OpenAI requires both in later requests.
 pub(super) fn read(id: &str, encrypted: &str) -> Sealed {
     sealed::open(encrypted).unwrap_or_else(|| Sealed::Signature(format!("{OPENAI}{id}:{encrypted}")))
 }
 
-/// Id and encrypted content of reasoning at OpenAI; None: somebody else signed.
+/// The ID and encrypted content of an OpenAI reasoning item, or `None` if another vendor signed.
 pub(super) fn of_openai(signature: &str) -> Option<(&str, &str)> {
     signature.strip_prefix(OPENAI)?.split_once(':')
 }
 
-/// For a client of the Responses API.
+/// Encodes a signature for a Responses client.
 pub(super) fn written(signature: &str) -> Cow<'_, str> {
     match of_openai(signature) {
         Some((_, encrypted)) => Cow::Borrowed(encrypted),

@@ -1,7 +1,7 @@
-//! Reads a stream of the Responses API.
+//! Decodes a Responses API stream.
 //!
-//! OpenAI says everything twice: in pieces, and whole when an item is done. Those who imitate it may leave out either, so
-//! the whole counts where no piece came.
+//! OpenAI sends all content twice: as deltas, and complete when the item is done. Compatible servers can omit either,
+//! so the complete item is used if no delta arrived.
 
 use serde::Deserialize;
 
@@ -21,9 +21,9 @@ pub(super) struct Decoder {
     started: bool,
     refused: bool,
     ids: CallIds,
-    /// Items of which a piece has come, by their place in the output.
+    /// The output indexes of items that have received a delta.
     begun: Vec<u64>,
-    /// The place of each call.
+    /// The output index of each tool call.
     calls: Vec<u64>,
     /// How many images were delivered.
     images: usize,
@@ -49,12 +49,12 @@ struct Read<'a> {
 
 impl EventDecoder for Decoder {
     fn decode(&mut self, event: Option<&str>, data: &[u8], out: &mut Vec<Event>) -> Result<(), Malformed> {
-        // Some close their streams as chat completions do.
+        // Some servers end the stream as chat completions does.
         if data.trim_ascii() == b"[DONE]" {
             return Ok(());
         }
         let read: Read<'_> = serde_json::from_slice(data).map_err(|error| {
-            Malformed::new(format!("The upstream's stream holds no event of a response: {error}."))
+            Malformed::new(format!("Invalid Responses API stream event: {error}."))
         })?;
         let kind = if read.r#type.is_empty() { event.unwrap_or_default() } else { &*read.r#type };
         let at = read.output_index.0.unwrap_or(0);

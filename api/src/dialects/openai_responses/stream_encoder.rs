@@ -1,7 +1,7 @@
-//! Writes a stream of the Responses API.
+//! Encodes a Responses API stream.
 //!
-//! Each item is announced, grows, and is said once more as a whole; the last event says all of them again. One message or
-//! thought is open at a time. Calls may grow side by side, each until it is whole:
+//! Each item is added, extended by deltas, and then repeated in full. The last event repeats all items. Only one
+//! message or reasoning item is open at a time. Several tool calls can be open, each until its arguments are complete:
 //!
 //! ```text
 //! in:   text   text   call 0 {     call 1 {}   call 0 }   ended
@@ -26,9 +26,9 @@ pub(super) struct Encoder {
     started: bool,
     events: Events,
     items: Vec<Item>,
-    /// The message or thought that may still grow.
+    /// The index of the open message or reasoning item.
     open: Option<usize>,
-    /// Where in `items` each call is.
+    /// The index in `items` of each tool call.
     calls: Vec<usize>,
     stop: Stop,
     usage: Option<Usage>,
@@ -131,13 +131,13 @@ impl Encoder {
         }
     }
 
-    /// The open thought, or a new one.
+    /// Returns the index of the open reasoning item, starting one if needed.
     fn thought(&mut self, out: &mut Vec<u8>) -> usize {
         let open = self.open.filter(|at| matches!(self.items[*at].block, Block::Thinking { .. }));
         open.unwrap_or_else(|| self.begin(Block::Thinking { text: String::new(), signature: None }, out))
     }
 
-    /// A new item ends what was said before it, and calls that are whole.
+    /// Starts an item. This finishes the open item and all tool calls with complete arguments.
     fn begin(&mut self, block: Block, out: &mut Vec<u8>) -> usize {
         self.start(out);
         for at in self.open.into_iter().chain(self.calls.clone()) {
@@ -163,7 +163,7 @@ impl Encoder {
         self.items[at].finish(status, &mut Stream { events: &mut self.events, echo: &self.echo, out });
     }
 
-    /// What was still growing was cut short, if the answer was.
+    /// Ends the stream. If the response was truncated, open items are marked incomplete.
     fn end(&mut self, out: &mut Vec<u8>) {
         self.start(out);
         let status = Status::Over(self.stop.reason);
@@ -174,7 +174,7 @@ impl Encoder {
         self.respond(name, status, None, out);
     }
 
-    /// Some clients act on the one event, and some on the other.
+    /// Sends both `error` and `response.failed`, because clients differ in which one they handle.
     fn fail(&mut self, message: &str, kind: ErrorKind, out: &mut Vec<u8>) {
         let error = ApiError::of_kind(kind, message.to_owned());
         let code = OpenAiError::of(&error).code.unwrap_or("server_error");
@@ -193,7 +193,7 @@ impl Encoder {
         self.respond("response.failed", Status::Failed, Some(FailureWritten { code, message }), out);
     }
 
-    /// An event that holds the answer as it is now.
+    /// Writes an event that contains the current state of the response.
     fn respond(
         &mut self,
         name: &'static str,

@@ -1,4 +1,4 @@
-//! One item of a streamed answer, and what is said of it while it grows.
+//! One output item of a streamed response, and the events that report its progress.
 
 use serde::Serialize;
 
@@ -9,7 +9,7 @@ use crate::dialects::balance::Balance;
 use crate::dialects::likelihoods::TokenWritten;
 use crate::dialects::writer;
 
-/// Numbers events and writes them.
+/// Writes events with consecutive sequence numbers.
 #[derive(Default)]
 pub(super) struct Events {
     sequence: u64,
@@ -33,25 +33,25 @@ impl Events {
 
 pub(super) struct Item {
     id: String,
-    /// Its place in the answer's output.
+    /// The item's index in the response's output.
     at: usize,
     pub(super) block: Block,
-    /// Of a text's tokens, where the client wants to know.
+    /// The logprobs of a text item, if the client requested them.
     chosen: Vec<Chosen>,
-    /// Of a call's arguments.
+    /// Detects when a tool call's arguments are complete.
     balance: Balance,
-    /// `in_progress` while it may still grow.
+    /// `in_progress` until the item is finished.
     status: &'static str,
 }
 
-/// The beginning or the end of an item.
+/// The event that adds or finishes an item.
 #[derive(Serialize)]
 struct OfItem<'a> {
     output_index: usize,
     item: ItemWritten<'a>,
 }
 
-/// What is said of an item in between.
+/// Any event about an item's content.
 #[derive(Default, Serialize)]
 struct Piece<'a> {
     item_id: &'a str,
@@ -83,7 +83,7 @@ enum Part<'a> {
     Summary(SummaryWritten<'a>),
 }
 
-/// Where an item's events go, and what its request left for them.
+/// The destination of an item's events, and the data retained from the request.
 pub(super) struct Stream<'a> {
     pub(super) events: &'a mut Events,
     pub(super) echo: &'a Echo,
@@ -91,7 +91,7 @@ pub(super) struct Stream<'a> {
 }
 
 impl Item {
-    /// Begins the item at `at` of the answer `answer`.
+    /// Starts the item at `output_index` in the response `response_id`.
     pub(super) fn begin(block: Block, answer: &str, at: usize, to: &mut Stream<'_>) -> Self {
         let id = item_id(&block, answer, at);
         let (chosen, balance) = (Vec::new(), Balance::default());
@@ -104,7 +104,7 @@ impl Item {
         ItemWritten::of((&self.id, self.status), (&self.block, &self.chosen), echo)
     }
 
-    /// A call's arguments have all come, or it is no call.
+    /// False only for a tool call whose arguments are incomplete.
     pub(super) fn is_whole(&self) -> bool {
         match self.block {
             Block::ToolCall { .. } => self.balance.is_whole(),
@@ -114,7 +114,7 @@ impl Item {
         }
     }
 
-    /// The next piece of what it says.
+    /// Appends a fragment of text or arguments and writes its delta event.
     pub(super) fn grow(&mut self, piece: &str, to: &mut Stream<'_>) {
         if self.status != "in_progress" {
             return;
@@ -138,7 +138,7 @@ impl Item {
             }
             Block::ToolCall { name, .. } => match kind(name, to.echo) {
                 ToolKind::Function => ("", "response.function_call_arguments.delta"),
-                // The text in them is known when they are whole.
+                // Their input can be extracted only from the complete arguments.
                 ToolKind::Custom | ToolKind::Search => return,
             },
             Block::Image(_) | Block::RedactedThinking { .. } => return,
@@ -153,7 +153,7 @@ impl Item {
         to.events.write(delta, &Piece { delta: Some(piece), ..self.piece() }, to.out);
     }
 
-    /// How likely tokens were that have come: said with a piece of no text.
+    /// Adds logprobs for text that was already sent, in a delta with empty text.
     pub(super) fn note(&mut self, chosen: &[Chosen], to: &mut Stream<'_>) {
         if self.status != "in_progress" || !matches!(self.block, Block::Text(_)) {
             return;
@@ -164,7 +164,7 @@ impl Item {
         to.events.write("response.output_text.delta", &piece, to.out);
     }
 
-    /// Says it all once more. Nothing is added after that.
+    /// Writes the `done` events, which repeat the complete content. The item does not change afterwards.
     pub(super) fn finish(&mut self, status: &'static str, to: &mut Stream<'_>) {
         if self.status != "in_progress" {
             return;
@@ -227,7 +227,7 @@ impl Item {
         }
     }
 
-    /// Messages and thoughts have one part each.
+    /// The common fields of a content event. Messages and reasoning items have exactly one part.
     fn piece(&self) -> Piece<'_> {
         let piece = Piece { item_id: &self.id, output_index: self.at, ..Piece::default() };
         match &self.block {

@@ -1,14 +1,15 @@
-//! A client's tools as functions, which are all that other models know, and the calls of them.
+//! Converts a client's tools to functions, the only kind of tool that other models support, and converts their calls
+//! back.
 //!
-//! | the client's | becomes |
+//! | client tool | becomes |
 //! | --- | --- |
 //! | `function` | the same |
-//! | `custom`: takes any text, perhaps of a grammar | a function with one text `input`; the grammar goes into its description |
-//! | `image_generation` | image output, for models that have it |
-//! | `namespace` | its tools, as `namespace__tool`; of a longer name than APIs take the beginning is left out |
-//! | `tool_search` that the client answers | a function; what it finds joins the tools |
-//! | `tool_search` at OpenAI | nothing: tools that it would find later are given at once |
-//! | `web_search` without access to the web | nothing: OpenAI's own store of pages is nowhere else. Codex sends it always |
+//! | `custom`: free text, optionally with a grammar | a function with one string parameter, `input`; the grammar is added to its description |
+//! | `image_generation` | image output, for models that support it |
+//! | `namespace` | its tools, named `namespace__tool`; a name that is too long loses its beginning |
+//! | `tool_search` run by the client | a function; the tools that it finds are added to the request |
+//! | `tool_search` run by OpenAI | dropped: deferred tools are sent up front |
+//! | `web_search` without web access | dropped: only OpenAI has the page cache that it searches. Codex always sends it |
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -21,31 +22,31 @@ use crate::dialects::fields::{Fields, Objects};
 use crate::dialects::own;
 use crate::error::Untranslatable;
 
-/// APIs take no longer names of functions.
+/// The APIs' limit on the length of a function name.
 const MAX_NAME_BYTES: usize = 64;
 
-/// The parameters of what takes any text.
+/// The parameter schema of a custom tool.
 const ANY_TEXT: &str = r#"{"type":"object","properties":{"input":{"type":"string","description":"The tool's whole input, as it is."}},"required":["input"],"additionalProperties":false}"#;
 
-/// The name of the function that finds tools.
+/// The name of the tool search function.
 pub(super) const SEARCH: &str = "tool_search";
 
-/// Hints on when a tool is shown to the model, and what its results look like.
+/// Hints about when the model sees a tool and what its results look like.
 const HARMLESS: &[&str] = &["defer_loading", "output_schema"];
 
-/// The tools that have been given so far.
+/// The tools collected from a request so far.
 #[derive(Default)]
 pub(super) struct Toolbox {
     pub(super) tools: Vec<Tool>,
-    /// By the names that models know them by.
+    /// The client's tool definitions, keyed by the function name that the model sees.
     pub(super) own: BTreeMap<String, OwnTool>,
-    /// Those that run at one provider.
+    /// Server-side tools, which only one provider supports.
     pub(super) elsewhere: Vec<Own>,
     pub(super) image_output: Option<ImageOutput>,
 }
 
 impl Toolbox {
-    /// A list of tools, at the top or with a message.
+    /// Adds a list of tools, from the top level or from an input item.
     pub(super) fn add(&mut self, tools: Objects<'_>) -> Result<(), Untranslatable> {
         tools.into_iter().try_for_each(|tool| self.add_one(None, tool?))
     }
@@ -82,7 +83,7 @@ impl Toolbox {
                     self.elsewhere.push(own);
                     return tool.finish();
                 }
-                let why = format!("only functions and custom tools can be carried, not `{kind}`.");
+                let why = format!("only functions and custom tools are supported, not `{kind}`.");
                 Err(tool.refuse("type", &why))
             }
         }
@@ -113,7 +114,7 @@ impl Toolbox {
             }
             format.finish()?;
         }
-        let schema = RawValue::from_string(ANY_TEXT.to_owned()).expect("the constant above is JSON");
+        let schema = RawValue::from_string(ANY_TEXT.to_owned()).expect("the custom tool schema is valid JSON");
         let name = known_as(namespace, &own.name);
         let made = Tool { name, description, schema: Some(Json(schema)), strict: None, cache: None };
         self.keep(own, made, tool)
@@ -131,7 +132,7 @@ impl Toolbox {
         self.keep(own, made, tool)
     }
 
-    /// A tool that is given again, as those that were searched for are, is the same one.
+    /// Registers a tool. A repeated definition, for example from a tool search, is ignored.
     fn keep(&mut self, own: OwnTool, made: Tool, mut rest: Fields<'_>) -> Result<(), Untranslatable> {
         rest.ignore(HARMLESS);
         rest.only("async", &["false"], "asynchronous tools are not supported.")?;
@@ -139,7 +140,7 @@ impl Toolbox {
         let is_plain = own.kind == ToolKind::Function && own.namespace.is_none();
         let same = self.own.get(&made.name).map_or(is_plain, |before| *before == own);
         if known && !same {
-            let why = format!("models would know it as `{}`, which is another tool's name.", made.name);
+            let why = format!("its translated name `{}` conflicts with another tool.", made.name);
             return Err(rest.refuse("name", &why));
         }
         rest.finish()?;
@@ -153,17 +154,17 @@ impl Toolbox {
     }
 }
 
-/// Programs of OpenAI's are the only other callers there are.
+/// Decodes a tool's identity. `allowed_callers` must include `direct`, because only OpenAI supports programmatic calls.
 fn own(kind: ToolKind, namespace: Option<&str>, tool: &mut Fields<'_>) -> Result<OwnTool, Untranslatable> {
     if let Some(callers) = tool.optional::<Vec<String>>("allowed_callers")?
         && !callers.iter().any(|caller| caller == "direct")
     {
-        return Err(tool.refuse("allowed_callers", "the model is the only caller there is."));
+        return Err(tool.refuse("allowed_callers", "only direct tool calls are supported."));
     }
     Ok(OwnTool { kind, namespace: namespace.map(str::to_owned), name: tool.required("name")? })
 }
 
-/// The name that models know a tool by.
+/// The function name that the model sees for a tool.
 pub(super) fn known_as(namespace: Option<&str>, name: &str) -> String {
     let Some(namespace) = namespace.filter(|namespace| !namespace.is_empty()) else {
         return name.to_owned();
@@ -174,7 +175,7 @@ pub(super) fn known_as(namespace: Option<&str>, name: &str) -> String {
     whole.split_off(begin)
 }
 
-/// The arguments of a function that takes any text.
+/// The arguments of the function that represents a custom tool.
 #[derive(Deserialize, Serialize)]
 struct AnyText<'a> {
     #[serde(borrow)]
@@ -183,17 +184,17 @@ struct AnyText<'a> {
 
 pub(super) fn arguments(input: &str) -> String {
     let text = AnyText { input: Cow::Borrowed(input) };
-    serde_json::to_string(&text).expect("a struct of text serialises")
+    serde_json::to_string(&text).expect("a struct of strings always serializes")
 }
 
-/// Arguments as the object that they are, once they are whole.
+/// Parses complete arguments as JSON, falling back to an empty object.
 pub(super) fn object(arguments: &str) -> Box<RawValue> {
     RawValue::from_string(arguments.to_owned())
         .or_else(|_| RawValue::from_string("{}".to_owned()))
         .expect("an empty object is JSON")
 }
 
-/// A model that did not keep to the form has said it without.
+/// Extracts a custom tool's input. If the model ignored the schema, the raw arguments are the input.
 pub(super) fn input(arguments: &str) -> Cow<'_, str> {
     serde_json::from_str(arguments).map_or(Cow::Borrowed(arguments), |AnyText { input }| input)
 }

@@ -1,4 +1,4 @@
-//! What answers of the Responses API look like on the wire, whole and streamed: the parts that both share.
+//! Wire types shared by streaming and non-streaming responses of the Responses API.
 
 use std::borrow::Cow;
 
@@ -12,7 +12,7 @@ use crate::canonical::{Block, Chosen, Echo, Image, Json, StopReason, ToolKind, U
 use crate::dialects::likelihoods::{TokenRead, TokenWritten};
 use crate::dialects::{said, sealed};
 
-/// The response object, whole or as a stream's events have it.
+/// The response object, as a body or inside a stream event.
 #[derive(Deserialize)]
 pub(super) struct Answer<'a> {
     #[serde(borrow, default)]
@@ -37,7 +37,7 @@ pub(super) struct Incomplete<'a> {
 }
 
 impl Answer<'_> {
-    /// Calls and a refusal's text are told by the output, not here.
+    /// Does not detect tool calls or refusal text, which are visible only in the output.
     pub(super) fn stop_reason(&self) -> StopReason {
         match &self.incomplete_details {
             None => StopReason::EndTurn,
@@ -88,7 +88,7 @@ impl ItemRead<'_> {
         Some(images::read(data, self.output_format.as_deref()))
     }
 
-    /// What a reasoning item shows: its summary, or where a model hides nothing its thinking itself.
+    /// A reasoning item's summary, or else its full thinking.
     pub(super) fn thinking(&self) -> String {
         let joined = |parts: &Option<Vec<PartRead<'_>>>| {
             let texts: Vec<&str> = parts.iter().flatten().map(|part| &*part.text).collect();
@@ -99,7 +99,7 @@ impl ItemRead<'_> {
     }
 }
 
-/// Cached, written and remaining tokens are parts of `input_tokens`; reasoning is part of `output_tokens`.
+/// `input_tokens` includes cache reads and cache writes. `output_tokens` includes reasoning.
 #[derive(Deserialize)]
 pub(super) struct UsageRead {
     #[serde(default)]
@@ -144,7 +144,7 @@ impl From<UsageRead> for Usage {
     }
 }
 
-/// The response object as clients get it. It repeats what the request said.
+/// The response object for a client. It echoes the request's settings.
 pub(super) struct ResponseWritten<'a> {
     pub(super) id: &'a str,
     pub(super) model: &'a str,
@@ -156,7 +156,7 @@ pub(super) struct ResponseWritten<'a> {
     pub(super) echo: &'a Echo,
 }
 
-/// How far an answer has come.
+/// The status of a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Status {
     InProgress,
@@ -165,7 +165,7 @@ pub(super) enum Status {
 }
 
 impl Status {
-    /// The word, and why an answer is not complete.
+    /// The values of `status` and `incomplete_details.reason`.
     const fn words(self) -> (&'static str, Option<&'static str>) {
         match self {
             Self::InProgress => ("in_progress", None),
@@ -185,7 +185,7 @@ impl Status {
     }
 }
 
-/// What an answer says of a setting that its request did not have.
+/// The values echoed for settings that the request omitted.
 #[rustfmt::skip]
 const DEFAULTS: [(&str, &str); 12] = [
     ("instructions",        "null"),
@@ -207,7 +207,7 @@ struct Reason {
     reason: &'static str,
 }
 
-/// Why an answer failed.
+/// The error of a failed response.
 #[derive(Serialize)]
 pub(super) struct FailureWritten<'a> {
     pub(super) code: &'static str,
@@ -228,7 +228,7 @@ impl Serialize for ResponseWritten<'_> {
         map.serialize_entry("model", self.model)?;
         map.serialize_entry("output", &self.output)?;
         map.serialize_entry("previous_response_id", &None::<&str>)?;
-        // The gateway keeps nothing.
+        // The gateway does not store responses.
         map.serialize_entry("store", &false)?;
         map.serialize_entry("usage", &self.usage.map(UsageWritten::from))?;
         for (name, value) in &self.echo.members {
@@ -236,7 +236,7 @@ impl Serialize for ResponseWritten<'_> {
         }
         for (name, default) in DEFAULTS {
             if !self.echo.members.contains_key(name) {
-                let value: &RawValue = serde_json::from_str(default).expect("the constants above are JSON");
+                let value: &RawValue = serde_json::from_str(default).expect("DEFAULTS are valid JSON");
                 map.serialize_entry(name, value)?;
             }
         }
@@ -288,7 +288,7 @@ impl From<Usage> for UsageWritten {
     }
 }
 
-/// One item of an answer's output.
+/// One item of a response's output.
 #[derive(Serialize)]
 #[serde(tag = "type", rename_all = "snake_case")]
 pub(super) enum ItemWritten<'a> {
@@ -336,7 +336,7 @@ pub(super) enum ItemWritten<'a> {
     },
 }
 
-/// A text of a message.
+/// A text part of a message.
 #[derive(Serialize)]
 #[serde(tag = "type", rename = "output_text")]
 pub(super) struct PartWritten<'a> {
@@ -346,13 +346,13 @@ pub(super) struct PartWritten<'a> {
 }
 
 impl<'a> PartWritten<'a> {
-    /// A text, and how likely its tokens were where the client wants to know.
+    /// A text part, with logprobs if the client requested them.
     pub(super) fn text(text: &'a str, chosen: &'a [Chosen]) -> Self {
         Self { text, annotations: [], logprobs: chosen.iter().map(TokenWritten::from).collect() }
     }
 }
 
-/// A text of what a model thought.
+/// A text part of a reasoning summary.
 #[derive(Serialize)]
 #[serde(tag = "type", rename = "summary_text")]
 pub(super) struct SummaryWritten<'a> {
@@ -360,14 +360,14 @@ pub(super) struct SummaryWritten<'a> {
 }
 
 impl<'a> SummaryWritten<'a> {
-    /// None where nothing is shown.
+    /// Returns an empty list if there is no visible thinking.
     pub(super) fn of(text: &'a str) -> Vec<Self> {
         if text.is_empty() { Vec::new() } else { vec![Self { text }] }
     }
 }
 
 impl<'a> ItemWritten<'a> {
-    /// Tools are called by their client's own names, and in its own way.
+    /// Encodes a block. A tool call gets the name and tool type that the client defined.
     pub(super) fn of(
         (id, status): (&'a str, &'static str),
         (block, chosen): (&'a Block, &'a [Chosen]),
@@ -380,7 +380,7 @@ impl<'a> ItemWritten<'a> {
                 Self::Message { id, status, role: "assistant", content }
             }
             Block::Image(image) => {
-                // An image arrives whole, so it is never `incomplete`.
+                // An image arrives in one event, so it is never `incomplete`.
                 let result = (status != "in_progress").then_some(image.data.as_str());
                 let status = if result.is_some() { "completed" } else { status };
                 Self::ImageGenerationCall { id, status, output_format: images::format(image), result }
@@ -416,7 +416,7 @@ impl<'a> ItemWritten<'a> {
     }
 }
 
-/// Ids of items begin with what they are, and differ in the whole conversation as the answers' ids do.
+/// An item's ID: a prefix for its type, then the response ID and index, which make it unique in the conversation.
 pub(super) fn item_id(block: &Block, answer: &str, index: usize) -> String {
     let kind = match block {
         Block::Text(_) => "msg",
