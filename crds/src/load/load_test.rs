@@ -21,12 +21,12 @@ fn faults_are_named_with_their_line() {
         ("apiVersion: v1",          "in.yaml:1: document 1: kind: expected kind to be a non-empty string"), // no kind
         ("apiVersion: 1\nkind: X",  "apiVersion: expected apiVersion to be a non-empty string, got 1"), // no text
         ("apiVersion: v1\nkind: ConfigMap", "ConfigMap in document 1: metadata.name: expected a value"), // no name
-        ("apiVersion: v1\nkind: ConfigMap\nmetadata:\n  name: A_b", "in.yaml:4: ConfigMap default/A_b: metadata.name: expected a text that fits"), // no DNS name
+        ("apiVersion: v1\nkind: ConfigMap\nmetadata:\n  name: A_b", "in.yaml:4: ConfigMap default/A_b: metadata.name: expected a string matching"), // no DNS name
         ("apiVersion: v2\nkind: ConfigMap\nmetadata: {name: a}", "apiVersion: expected one of the versions v1, got v2"), // no such version
-        ("apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a, nam: b}", "metadata.nam: expected no such field"), // strict there too
+        ("apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a, nam: b}", "metadata.nam: expected a known field name"), // strict there too
         ("apiVersion: apps/v1\nkind: Deployment\nmetadata: {name: a}", "not honoured: expected a gateway resource: Deployment"), // infrastructure
         ("apiVersion: aigateway.envoyproxy.io/v1beta1\nkind: Other\nmetadata: {name: a}", "not honoured: expected a supported kind: Other of group aigateway.envoyproxy.io is not supported"), // of others
-        ("apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\ndata:\n  x: 1", "in.yaml:5: ConfigMap default/a: data.x: expected a text, got 1"), // no text
+        ("apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\ndata:\n  x: 1", "in.yaml:5: ConfigMap default/a: data.x: expected a string, got 1"), // no text
         ("apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\ndata:\n  x: a\n  x: b", "in.yaml:6: document 1: expected unique keys in a mapping, got x"), // twice
         ("apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\ndata:\n  x: ${NO}", "in.yaml:5: document 1: data.x: expected the variable NO to be set, or a default: ${NO:-…}, got ${NO}"), // not set
         ("apiVersion: v1\nkind: Secret\nmetadata: {name: a}\nstringData: [sk-1]", "stringData: expected a mapping, got [redacted]"), // no secrets shown
@@ -55,7 +55,7 @@ fn aliases_are_bounded() {
     let nested = format!(
         "{MAP}a: &a [&b [&c [1]]]\nb: [[[[[[[[[[[[[[[[[[[[[[[[[[[[[[*a]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]\n"
     );
-    assert!(problems(&nested).iter().all(|line| line.contains("no such field")), "{:?}", problems(&nested));
+    assert!(problems(&nested).iter().all(|line| line.contains("a known field name")), "{:?}", problems(&nested));
 }
 
 #[test]
@@ -85,7 +85,7 @@ fn variables_are_values_and_never_yaml() {
     let (_, problems) = parse("in.yaml", &quoted, &variables);
     assert_eq!(
         problems[0].to_string(),
-        "in.yaml:11: Gateway default/a: spec.listeners[0].port: expected a whole number from 1 to 65535, got [redacted]"
+        "in.yaml:11: Gateway default/a: spec.listeners[0].port: expected an integer from 1 to 65535, got [redacted]"
     );
     let (loaded, _) = parse_as_is(
         "in.json",
@@ -123,7 +123,7 @@ fn a_variable_that_looks_like_a_number_is_a_text_where_one_is_due() {
         "nothing is nothing: an empty variable leaves a field out"
     );
     let written = text.replace("${V}", "12345");
-    assert!(problems(&written)[0].contains("expected a text"), "what stands in the file is read as YAML");
+    assert!(problems(&written)[0].contains("expected a string"), "what stands in the file is read as YAML");
 }
 
 #[test]

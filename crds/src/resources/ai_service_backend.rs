@@ -1,4 +1,4 @@
-//! AIServiceBackend: what an upstream speaks.
+//! AIServiceBackend: an upstream service and its API.
 
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -8,23 +8,23 @@ use super::mutation::{BodyMutation, HeaderMutation};
 use super::text::{Group, KindName, Namespace};
 use super::{AI_GROUP, Resource};
 
-/// An upstream and the wire format that it speaks.
+/// An upstream service and the API that it implements.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct AiServiceBackendSpec {
-    /// The wire format.
+    /// The API of the upstream.
     pub(crate) schema: VersionedSchema,
-    /// Where the upstream is.
+    /// The address of the upstream: a Backend of gateway.envoyproxy.io, a Service, or a Host of tollgate.dev.
     #[schemars(extend("x-kubernetes-validations" = [{
         "rule": "(self.group == 'gateway.envoyproxy.io' && self.kind == 'Backend') || (self.group == '' && self.kind == 'Service') || (self.group == 'tollgate.dev' && self.kind == 'Host')",
         "message": "must be a Backend of gateway.envoyproxy.io, a Service of the core group, or a Host of tollgate.dev",
     }]))]
     pub(crate) backend_ref: BackendObjectReference,
-    /// Changes to the request's headers.
+    /// Changes to the request headers. A route's changes take precedence.
     pub(crate) header_mutation: Option<HeaderMutation>,
-    /// Changes to the request's body.
+    /// Changes to the request body. A route's changes take precedence.
     pub(crate) body_mutation: Option<BodyMutation>,
-    /// Values to keep away from the upstream.
+    /// Filters for header values that must not reach the upstream. At most 16.
     #[serde(default)]
     #[schemars(length(max = 16), extend("x-kubernetes-validations" = [{
         "rule": "self.all(filter, filter.name == 'anthropic-beta')",
@@ -33,22 +33,23 @@ pub struct AiServiceBackendSpec {
     pub(crate) header_value_filters: Vec<HeaderValueFilter>,
 }
 
-/// A wire format.
+/// An API and its version.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct VersionedSchema {
-    /// Name of the wire format.
+    /// Name of the API.
     pub(crate) name: SchemaName,
-    /// Its version, where it has one: Azure's api-version, Anthropic's anthropic_version on other clouds.
+    /// The API version, if the API has one: `api-version` for Azure, `anthropic_version` for Anthropic models on other
+    /// clouds.
     pub(crate) version: Option<String>,
-    /// First part of the path, with or without a slash in front; /v1 for OpenAI and Anthropic when absent.
+    /// The path prefix, with or without a leading slash. Defaults to /v1 for OpenAI and Anthropic.
     pub(crate) prefix: Option<String>,
 }
 
-/// Names of wire formats.
+/// The supported upstream APIs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
 pub(crate) enum SchemaName {
-    /// OpenAI's API and all that imitate it.
+    /// The OpenAI API and compatible APIs.
     OpenAI,
     /// Cohere's API.
     Cohere,
@@ -70,49 +71,49 @@ pub(crate) enum SchemaName {
     TypeSafe,
 }
 
-/// A reference to where the upstream is.
+/// A reference to the object that holds the upstream's address.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct BackendObjectReference {
-    /// Group of the object; empty for the core group.
+    /// Group of the object. Defaults to the core group (empty).
     #[serde(default = "super::reference::core_group")]
     pub(crate) group: Group,
-    /// Kind of the object.
+    /// Kind of the object: Backend, Service or Host. Defaults to Service.
     #[serde(default = "service_kind")]
     pub(crate) kind: KindName,
-    /// Name of the object; for a Host its address, host:port.
+    /// Name of the object. For a Host, its address as host:port.
     #[schemars(length(min = 1, max = 253))]
     pub(crate) name: String,
-    /// Namespace of the object; the referring object's own when absent. Another one needs a ReferenceGrant there.
+    /// Namespace of the object. Defaults to the local namespace. Another namespace must have a ReferenceGrant.
     pub(crate) namespace: Option<Namespace>,
-    /// Port of a Service.
+    /// The port, if the object is a Service.
     #[schemars(range(min = 1, max = 65535))]
     pub(crate) port: Option<u16>,
 }
 
-/// Values of a header to keep away from an upstream that refuses them.
+/// Removes header values that an upstream rejects.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct HeaderValueFilter {
-    /// Name of the header.
-    #[expect(dead_code, reason = "the schema allows no other than anthropic-beta")]
+    /// Name of the header. Only `anthropic-beta` is supported.
+    #[expect(dead_code, reason = "the schema allows only anthropic-beta")]
     pub(crate) name: String,
-    /// Whether the values are the ones to drop or the ones to keep.
+    /// Denylist removes the listed values, and Allowlist removes all others. Defaults to Denylist.
     #[serde(default)]
     pub(crate) mode: FilterMode,
-    /// The values.
+    /// The header values to deny or allow. At most 64.
     #[serde(default)]
     #[schemars(length(max = 64))]
     pub(crate) values: Vec<String>,
 }
 
-/// What a filter's values mean.
+/// How a filter applies its values.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, serde::Serialize, JsonSchema)]
 pub(crate) enum FilterMode {
-    /// Drop these.
+    /// Removes the listed values.
     #[default]
     Denylist,
-    /// Keep only these.
+    /// Keeps only the listed values.
     Allowlist,
 }
 

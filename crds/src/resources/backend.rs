@@ -1,4 +1,4 @@
-//! Backend of Envoy Gateway: where an upstream is.
+//! Backend (Envoy Gateway): the addresses of an upstream.
 
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -14,36 +14,36 @@ use super::{ENVOY_GROUP, Resource};
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 #[schemars(extend("x-kubernetes-validations" = [{
     "rule": "self.type != 'DynamicResolver' || !has(self.endpoints)",
-    "message": "DynamicResolver has no endpoints",
+    "message": "endpoints must not be set when type is DynamicResolver",
 }]))]
 pub struct BackendSpec {
-    /// Where the addresses come from.
+    /// The source of the addresses. Only Endpoints, the default, is supported.
     #[serde(default, rename = "type")]
     pub(crate) backend_type: BackendType,
-    /// The addresses.
+    /// The upstream's addresses, from 1 to 64.
     #[schemars(length(min = 1, max = 64))]
     #[serde(default)]
     pub(crate) endpoints: Option<Vec<BackendEndpoint>>,
-    /// Protocols that the upstream speaks.
+    /// Application protocols of the upstream. Only `gateway.envoyproxy.io/h2c` and `kubernetes.io/h2c` are supported.
     #[serde(default)]
     pub(crate) app_protocols: Vec<String>,
-    /// Used only when others fail.
+    /// If true, the backend's default priority is 1, so that it is used only when the others fail.
     pub(crate) fallback: Option<bool>,
-    /// TLS to the upstream.
+    /// TLS settings for connections to the upstream.
     pub(crate) tls: Option<BackendTls>,
 }
 
-/// Where the addresses of a Backend come from.
+/// The source of a Backend's addresses.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, serde::Serialize, JsonSchema)]
 pub(crate) enum BackendType {
-    /// They are listed.
+    /// The addresses are listed in `endpoints`.
     #[default]
     Endpoints,
-    /// They are resolved from each request's host.
+    /// The address is resolved from each request's host. Not supported.
     DynamicResolver,
 }
 
-/// One address: exactly one of name, IP, or socket.
+/// An upstream address. Exactly one of `fqdn`, `ip` and `unix` must be set.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 #[schemars(extend("x-kubernetes-validations" = [{
@@ -51,37 +51,37 @@ pub(crate) enum BackendType {
     "message": "must have exactly one of fqdn, ip, unix",
 }]))]
 pub(crate) struct BackendEndpoint {
-    /// A name to resolve.
+    /// A DNS name and port.
     pub(crate) fqdn: Option<FqdnEndpoint>,
-    /// An IP address.
+    /// An IP address and port.
     pub(crate) ip: Option<IpEndpoint>,
     /// A Unix domain socket.
     pub(crate) unix: Option<UnixEndpoint>,
-    /// The zone that the address is in.
+    /// The zone of the endpoint.
     pub(crate) zone: Option<String>,
-    /// Host name for health checks.
+    /// Hostname for active health checks. Not supported.
     pub(crate) hostname: Option<String>,
 }
 
-/// A name to resolve.
+/// A DNS name and port.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct FqdnEndpoint {
-    /// The name.
+    /// The DNS name to resolve.
     pub(crate) hostname: PreciseHostname,
-    /// The port.
+    /// The TCP port.
     #[schemars(range(min = 1, max = 65535))]
     pub(crate) port: u16,
 }
 
-/// An IP address.
+/// An IP address and port.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct IpEndpoint {
-    /// The address.
+    /// The IPv4 or IPv6 address.
     #[schemars(length(min = 2, max = 45), regex(pattern = r"^[0-9a-fA-F:.]+$"))]
     pub(crate) address: String,
-    /// The port.
+    /// The TCP port.
     #[schemars(range(min = 1, max = 65535))]
     pub(crate) port: u16,
 }
@@ -90,50 +90,50 @@ pub(crate) struct IpEndpoint {
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct UnixEndpoint {
-    /// Its path; the system allows 108 bytes with the final zero.
+    /// Path of the socket. At most 107 bytes: the system allows 108, including the terminating NUL.
     #[schemars(length(min = 1, max = 107))]
     pub(crate) path: String,
 }
 
-/// TLS to a Backend.
+/// TLS settings of a Backend.
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 #[schemars(extend("x-kubernetes-validations" = [
     {
         "rule": "!(has(self.caCertificateRefs) && has(self.wellKnownCACertificates))",
-        "message": "caCertificateRefs and wellKnownCACertificates exclude each other",
+        "message": "caCertificateRefs and wellKnownCACertificates are mutually exclusive",
     },
     {
         "rule": "!(has(self.insecureSkipVerify) && self.insecureSkipVerify && (has(self.caCertificateRefs) || has(self.wellKnownCACertificates)))",
-        "message": "insecureSkipVerify excludes authorities",
+        "message": "insecureSkipVerify cannot be combined with CA certificates",
     },
 ]))]
 pub(crate) struct BackendTls {
-    /// Trusted authorities: ConfigMaps or Secrets with the key ca.crt.
+    /// ConfigMaps or Secrets that hold trusted CA certificates under the key ca.crt. At most 8.
     #[serde(default)]
     #[schemars(length(max = 8))]
     pub(crate) ca_certificate_refs: Option<Vec<LocalReference>>,
-    /// Trusted authorities of the machine.
+    /// Trusts the system's CA certificates. This is the default if `caCertificateRefs` is not set.
     #[serde(rename = "wellKnownCACertificates")]
     pub(crate) well_known_ca_certificates: Option<WellKnownAuthorities>,
-    /// Take any certificate.
+    /// If true, the upstream's certificate is not verified.
     pub(crate) insecure_skip_verify: Option<bool>,
-    /// Name to ask for and to check.
+    /// The server name to send (SNI) and to verify. Defaults to the endpoint's name.
     pub(crate) sni: Option<PreciseHostname>,
-    /// Certificate to show the upstream.
+    /// The client certificate for mTLS. Not supported.
     pub(crate) client_certificate_ref: Option<SecretReference>,
-    /// Lowest TLS version.
+    /// The min TLS version. Not supported.
     pub(crate) min_version: Option<String>,
-    /// Highest TLS version.
+    /// The max TLS version. Not supported.
     pub(crate) max_version: Option<String>,
-    /// Cipher suites.
+    /// Cipher suites. Not supported.
     pub(crate) ciphers: Option<Untyped>,
-    /// Key exchange groups.
+    /// Key exchange groups. Not supported.
     #[serde(rename = "ecdhCurves")]
     pub(crate) ecdh_curves: Option<Untyped>,
-    /// Signature algorithms.
+    /// Signature algorithms. Not supported.
     pub(crate) signature_algorithms: Option<Untyped>,
-    /// Protocols to offer by ALPN.
+    /// The protocols to offer with ALPN: `http/1.1` and, optionally, `h2`. Defaults to both.
     #[serde(rename = "alpnProtocols")]
     pub(crate) alpn_protocols: Option<Vec<String>>,
 }

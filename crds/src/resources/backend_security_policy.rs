@@ -1,4 +1,4 @@
-//! BackendSecurityPolicy: how the gateway proves itself to an upstream.
+//! BackendSecurityPolicy: how the gateway authenticates to an upstream.
 
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -8,7 +8,7 @@ use super::reference::{SecretReference, TargetReference};
 use super::text::HeaderName;
 use super::{AI_GROUP, Resource};
 
-/// The credential of one or more backends.
+/// The credential that the gateway uses to authenticate to one or more backends.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 #[schemars(extend("maxProperties" = 4, "x-kubernetes-validations" = [
@@ -20,145 +20,147 @@ use super::{AI_GROUP, Resource};
     only("AnthropicAPIKey", "anthropicAPIKey"),
 ]))]
 pub struct BackendSecurityPolicySpec {
-    /// Which backends, in the same namespace.
+    /// The AIServiceBackends or InferencePools that the policy applies to, in the same namespace. At most 16.
     #[serde(default)]
     #[schemars(length(max = 16), extend("x-kubernetes-validations" = [{
         "rule": "self.all(ref, (ref.group == 'aigateway.envoyproxy.io' && ref.kind == 'AIServiceBackend') || (ref.group == 'inference.networking.k8s.io' && ref.kind == 'InferencePool'))",
         "message": "must be an AIServiceBackend of aigateway.envoyproxy.io or an InferencePool of inference.networking.k8s.io",
     }]))]
     pub(crate) target_refs: Vec<TargetReference>,
-    /// Which sort of credential; the field of the same name holds it.
+    /// The type of credential. The corresponding field must be set, and no other credential field.
     #[serde(rename = "type")]
     pub(crate) policy_type: PolicyType,
-    /// A key that goes in the header Authorization, after Bearer.
+    /// An API key, sent as a bearer token in the Authorization header.
     pub(crate) api_key: Option<SecretKey>,
-    /// A key that goes in the header api-key.
+    /// An Azure API key, sent in the api-key header.
     #[serde(rename = "azureAPIKey")]
     pub(crate) azure_api_key: Option<SecretKey>,
-    /// A key that goes in the header x-api-key.
+    /// An Anthropic API key, sent in the x-api-key header.
     #[serde(rename = "anthropicAPIKey")]
     pub(crate) anthropic_api_key: Option<SecretKey>,
-    /// How requests to AWS are signed.
+    /// AWS credentials for signing requests (SigV4). If no source is set, the default credential chain is used.
     pub(crate) aws_credentials: Option<AwsCredentials>,
-    /// How a token of Entra is had.
+    /// Credentials for obtaining Microsoft Entra access tokens. Exactly one of `clientSecretRef` and
+    /// `oidcExchangeToken` must be set.
     pub(crate) azure_credentials: Option<AzureCredentials>,
-    /// How a token of Google is had.
+    /// Credentials for obtaining Google Cloud access tokens. If no source is set, Application Default Credentials are
+    /// used.
     pub(crate) gcp_credentials: Option<GcpCredentials>,
-    /// Where a request may bring a credential of its own.
+    /// Lets a request supply its own upstream credential. Exactly one source must be set.
     pub(crate) credential_override: Option<CredentialSource>,
 }
 
-/// Sorts of credentials.
+/// The types of credential.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
 pub(crate) enum PolicyType {
-    /// A key after Bearer.
+    /// An API key, sent as a bearer token.
     #[serde(rename = "APIKey")]
     ApiKey,
     /// AWS Signature Version 4.
     #[serde(rename = "AWSCredentials")]
     AwsCredentials,
-    /// A key of Azure.
+    /// An Azure API key.
     #[serde(rename = "AzureAPIKey")]
     AzureApiKey,
-    /// A token of Entra.
+    /// A Microsoft Entra access token.
     AzureCredentials,
-    /// A token of Google.
+    /// A Google Cloud access token.
     #[serde(rename = "GCPCredentials")]
     GcpCredentials,
-    /// A key of Anthropic.
+    /// An Anthropic API key.
     #[serde(rename = "AnthropicAPIKey")]
     AnthropicApiKey,
 }
 
-/// A key in a Secret.
+/// An API key stored in a Secret.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct SecretKey {
-    /// The Secret; its key apiKey holds the credential.
+    /// The Secret that holds the API key under the key apiKey.
     pub(crate) secret_ref: SecretReference,
 }
 
-/// How requests to AWS are signed; with neither source the default chain is used.
+/// AWS signing credentials. If no source is set, the default credential chain is used.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct AwsCredentials {
-    /// The region to sign for.
+    /// The AWS region to sign requests for.
     #[schemars(length(min = 1))]
     pub(crate) region: String,
-    /// A file of credentials.
+    /// Reads the credentials from an AWS credentials file in a Secret.
     pub(crate) credentials_file: Option<AwsCredentialsFile>,
-    /// A token that is exchanged for credentials.
+    /// Exchanges an OIDC token for temporary AWS credentials.
     pub(crate) oidc_exchange_token: Option<AwsOidcExchangeToken>,
 }
 
-/// A file of AWS credentials.
+/// An AWS credentials file stored in a Secret.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct AwsCredentialsFile {
-    /// The Secret; its key credentials holds the file.
+    /// The Secret that holds the file under the key credentials.
     pub(crate) secret_ref: SecretReference,
-    /// The profile in the file.
+    /// The profile to read from the file. Defaults to `default`.
     #[serde(default = "default_profile")]
     pub(crate) profile: String,
 }
 
-/// A token that is exchanged for AWS credentials.
+/// An OIDC token that is exchanged for AWS credentials.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct AwsOidcExchangeToken {
-    /// The OpenID provider and client.
+    /// The OIDC provider and client.
     pub(crate) oidc: Oidc,
-    /// The grant to ask for.
+    /// The OAuth grant type. Only `client_credentials`, the default, is supported.
     pub(crate) grant_type: Option<String>,
-    /// The audience to ask for.
+    /// The audience to request for the token.
     pub(crate) aud: Option<String>,
-    /// The role to take.
+    /// ARN of the IAM role to assume.
     #[schemars(length(min = 1))]
     pub(crate) aws_role_arn: String,
 }
 
-/// A token that is exchanged for another one.
+/// An OIDC token that is exchanged for a cloud provider's access token.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct OidcExchangeToken {
-    /// The OpenID provider and client.
+    /// The OIDC provider and client.
     pub(crate) oidc: Oidc,
-    /// The grant to ask for.
+    /// The OAuth grant type. Only `client_credentials`, the default, is supported.
     pub(crate) grant_type: Option<String>,
-    /// The audience to ask for.
+    /// The audience to request for the token.
     pub(crate) aud: Option<String>,
 }
 
-/// An OpenID provider and client, as Envoy Gateway writes them. Its other fields are about people who log in.
+/// An OIDC provider and client, in Envoy Gateway's format. The fields for user login are ignored.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-preserve-unknown-fields" = true))]
 pub(crate) struct Oidc {
-    /// The provider: its issuer and endpoints.
+    /// The OIDC provider's issuer and token endpoint.
     pub(crate) provider: OidcProvider,
-    /// The client's name.
+    /// The OAuth client ID. Required, because `clientIDRef` is not supported.
     #[serde(rename = "clientID")]
     pub(crate) client_id: Option<String>,
-    /// The Secret with the client's secret.
+    /// The Secret that holds the client secret under the key client-secret.
     pub(crate) client_secret: SecretReference,
-    /// Scopes to ask for.
+    /// The OAuth scopes to request.
     #[serde(default)]
     pub(crate) scopes: Vec<String>,
 }
 
-/// An OpenID provider. Its other fields are about people who log in, and about how Envoy reaches it.
+/// An OIDC provider. The fields for user login and for Envoy's connection to the provider are ignored.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-preserve-unknown-fields" = true))]
 pub(crate) struct OidcProvider {
-    /// Its name, a URL, below which it says where its endpoints are.
+    /// The issuer URL, used to discover the provider's endpoints.
     #[schemars(length(min = 1))]
     pub(crate) issuer: String,
-    /// Where it gives out tokens, if it does not say so itself.
+    /// URL of the token endpoint. Defaults to the one found by OIDC discovery.
     pub(crate) token_endpoint: Option<String>,
 }
 
-/// How a token of Entra is had.
+/// Credentials for obtaining Microsoft Entra access tokens.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 #[schemars(extend("x-kubernetes-validations" = [{
@@ -166,120 +168,120 @@ pub(crate) struct OidcProvider {
     "message": "must have exactly one of clientSecretRef, oidcExchangeToken",
 }]))]
 pub(crate) struct AzureCredentials {
-    /// The client.
+    /// The client ID of the Entra application.
     #[serde(rename = "clientID")]
     #[schemars(length(min = 1))]
     pub(crate) client_id: String,
-    /// The tenant.
+    /// The Entra tenant ID.
     #[serde(rename = "tenantID")]
     #[schemars(length(min = 1))]
     pub(crate) tenant_id: String,
-    /// The Secret; its key client-secret holds the client's secret.
+    /// The Secret that holds the client secret under the key client-secret.
     pub(crate) client_secret_ref: Option<SecretReference>,
-    /// A token that is exchanged.
+    /// Exchanges an OIDC token for an Entra access token.
     pub(crate) oidc_exchange_token: Option<OidcExchangeToken>,
 }
 
-/// How a token of Google is had; with neither source the default credentials are used.
+/// Credentials for obtaining Google Cloud access tokens. If no source is set, Application Default Credentials are used.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 #[schemars(extend("x-kubernetes-validations" = [{
     "rule": "!(has(self.credentialsFile) && has(self.workloadIdentityFederationConfig))",
-    "message": "credentialsFile and workloadIdentityFederationConfig exclude each other",
+    "message": "credentialsFile and workloadIdentityFederationConfig are mutually exclusive",
 }]))]
 pub(crate) struct GcpCredentials {
-    /// The project.
+    /// The Google Cloud project in which models are called.
     #[schemars(length(min = 1))]
     pub(crate) project_name: String,
-    /// The region.
+    /// The Google Cloud region, or `global`.
     #[schemars(length(min = 1))]
     pub(crate) region: String,
-    /// A file of credentials.
+    /// Reads a service account key file from a Secret. Mutually exclusive with `workloadIdentityFederationConfig`.
     pub(crate) credentials_file: Option<GcpCredentialsFile>,
-    /// A token that is exchanged.
+    /// Exchanges an OIDC token for a Google Cloud access token.
     pub(crate) workload_identity_federation_config: Option<WorkloadIdentityFederation>,
 }
 
-/// A file of Google credentials.
+/// A Google Cloud service account key file stored in a Secret.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct GcpCredentialsFile {
-    /// The Secret; its key service_account.json holds the file.
+    /// The Secret that holds the file under the key service_account.json.
     pub(crate) secret_ref: SecretReference,
 }
 
-/// A token that is exchanged for one of Google.
+/// Settings for Google Cloud Workload Identity Federation.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct WorkloadIdentityFederation {
-    /// The project.
+    /// The project that contains the workload identity pool.
     #[serde(rename = "projectID")]
     #[schemars(length(min = 1))]
     pub(crate) project_id: String,
-    /// The provider in the pool.
+    /// Name of the provider in the workload identity pool.
     #[schemars(length(min = 1))]
     pub(crate) workload_identity_provider_name: String,
-    /// The pool.
+    /// Name of the workload identity pool.
     #[schemars(length(min = 1))]
     pub(crate) workload_identity_pool_name: String,
-    /// The token.
+    /// The OIDC token to exchange.
     pub(crate) oidc_exchange_token: OidcExchangeToken,
-    /// A service account to act as.
+    /// The service account to impersonate. If not set, the pool's principal is used directly.
     pub(crate) service_account_impersonation: Option<ServiceAccountImpersonation>,
 }
 
-/// A service account to act as.
+/// A service account to impersonate.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct ServiceAccountImpersonation {
-    /// Its name.
+    /// Name of the service account.
     #[schemars(length(min = 1))]
     pub(crate) service_account_name: String,
 }
 
-/// Where a request may bring a credential of its own: exactly one place.
+/// The source of a credential that a request supplies. Exactly one field must be set.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 #[schemars(extend("minProperties" = 1, "maxProperties" = 1))]
 pub(crate) struct CredentialSource {
-    /// A header of the request.
+    /// Reads the credential from a request header.
     pub(crate) from_request_headers: Option<RequestHeaders>,
-    /// Metadata that another filter wrote.
+    /// Reads the credential from Envoy dynamic metadata. Not supported.
     pub(crate) from_dynamic_metadata: Option<DynamicMetadata>,
 }
 
-/// A header of the request.
+/// A request header that carries a credential.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct RequestHeaders {
-    /// Name of the header; one by the policy's type when absent.
+    /// Name of the header. The default depends on the policy's type, for example `x-aigw-api-key` for APIKey.
     pub(crate) header: Option<HeaderName>,
-    /// Use the configured credential when the request brings none; otherwise it is refused.
+    /// If true, a request without the header uses the configured credential. If false, it is refused. Defaults to true.
     #[serde(default = "yes")]
     pub(crate) fallback_to_configured: bool,
 }
 
-/// Metadata that another filter wrote.
+/// Envoy dynamic metadata that carries a credential. Not supported.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct DynamicMetadata {
     /// Namespace of the metadata.
     #[schemars(length(min = 1))]
-    #[expect(dead_code, reason = "reported as a whole")]
+    #[expect(dead_code, reason = "the parent field is reported as unsupported")]
     pub(crate) namespace: String,
-    /// Key in the namespace; one by the policy's type when absent.
-    #[expect(dead_code, reason = "reported as a whole")]
+    /// Key in the metadata namespace. The default depends on the policy's type.
+    #[expect(dead_code, reason = "the parent field is reported as unsupported")]
     pub(crate) key: Option<String>,
-    /// Use the configured credential when there is none; otherwise the request is refused.
+    /// If true, the configured credential is used. If false, the policy is rejected. Defaults to true.
     #[serde(default = "yes")]
     pub(crate) fallback_to_configured: bool,
 }
 
-/// The fields of which a policy has exactly one.
+/// The credential fields. A policy sets exactly one.
 const CREDENTIAL_FIELDS: [&str; 6] =
     ["apiKey", "awsCredentials", "azureAPIKey", "azureCredentials", "gcpCredentials", "anthropicAPIKey"];
 
-/// The rule that a type comes with its own field and no other.
+/// Builds the validation rule that `policy_type` requires `field` and no other credential field.
 fn only(policy_type: &str, field: &str) -> serde_json::Value {
     let others: String = CREDENTIAL_FIELDS
         .iter()
@@ -288,7 +290,7 @@ fn only(policy_type: &str, field: &str) -> serde_json::Value {
         .collect();
     serde_json::json!({
         "rule": format!("self.type != '{policy_type}' || (has(self.{field}){others})"),
-        "message": format!("the type {policy_type} comes with {field} and no other credential"),
+        "message": format!("type {policy_type} requires {field} and no other credential"),
     })
 }
 

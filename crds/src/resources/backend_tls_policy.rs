@@ -1,4 +1,4 @@
-//! BackendTLSPolicy of Gateway API: how an upstream proves itself.
+//! BackendTLSPolicy (Gateway API): how the gateway verifies an upstream's certificate.
 
 use std::collections::BTreeMap;
 
@@ -10,22 +10,22 @@ use super::reference::LocalReference;
 use super::text::{Group, Hostname, KindName, ObjectName, PreciseHostname, SectionName};
 use super::{GATEWAY_GROUP, Resource};
 
-/// TLS from the gateway to its targets.
+/// TLS settings for connections from the gateway to backends.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct BackendTlsPolicySpec {
-    /// Whose connections; in the same namespace.
+    /// The Backends or Services that the policy applies to, in the same namespace. From 1 to 16.
     #[schemars(length(min = 1, max = 16))]
     pub(crate) target_refs: Vec<TlsTarget>,
-    /// How the upstream's certificate is checked.
+    /// How the upstream's certificate is verified.
     pub(crate) validation: Validation,
-    /// Settings of single implementations.
+    /// Implementation-specific options. Only `tollgate.dev/alpn` is supported.
     #[serde(default)]
     #[schemars(extend("maxProperties" = 16))]
     pub(crate) options: BTreeMap<String, String>,
 }
 
-/// What a BackendTLSPolicy is for.
+/// A target of a BackendTLSPolicy.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct TlsTarget {
@@ -35,11 +35,11 @@ pub(crate) struct TlsTarget {
     pub(crate) kind: KindName,
     /// Name of the target.
     pub(crate) name: ObjectName,
-    /// The one section of the target; all when absent.
+    /// Restricts the policy to one section of the target. Defaults to all sections.
     pub(crate) section_name: Option<SectionName>,
 }
 
-/// How a certificate is checked.
+/// How an upstream's certificate is verified.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 #[schemars(extend("x-kubernetes-validations" = [{
@@ -47,51 +47,51 @@ pub(crate) struct TlsTarget {
     "message": "must have exactly one of caCertificateRefs, wellKnownCACertificates",
 }]))]
 pub(crate) struct Validation {
-    /// Trusted authorities: ConfigMaps or Secrets with the key ca.crt.
+    /// ConfigMaps or Secrets that hold trusted CA certificates under the key ca.crt. At most 8.
     #[serde(default)]
     #[schemars(length(max = 8))]
     pub(crate) ca_certificate_refs: Vec<LocalReference>,
-    /// Trusted authorities of the machine.
+    /// Trusts the system's CA certificates. Mutually exclusive with `caCertificateRefs`.
     #[serde(rename = "wellKnownCACertificates")]
     pub(crate) well_known_ca_certificates: Option<WellKnownAuthorities>,
-    /// Name to ask for (SNI) and, without alternative names, to check.
+    /// The server name to send (SNI). The certificate must match it unless `subjectAltNames` is set.
     pub(crate) hostname: PreciseHostname,
-    /// Names of which the certificate must carry one.
+    /// The certificate must contain at least one of these subject alternative names. At most 5.
     #[serde(default)]
     #[schemars(length(max = 5))]
     pub(crate) subject_alt_names: Vec<AltName>,
 }
 
-/// Sets of authorities that have a name.
+/// The predefined sets of CA certificates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
 pub(crate) enum WellKnownAuthorities {
-    /// Those of the machine.
+    /// The system's trust store.
     System,
 }
 
-/// A name in a certificate.
+/// A subject alternative name.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 #[schemars(extend("x-kubernetes-validations" = [{
     "rule": "self.type == 'Hostname' ? (has(self.hostname) && !has(self.uri)) : (has(self.uri) && !has(self.hostname))",
-    "message": "must have hostname for the type Hostname, uri for the type URI, and not the other",
+    "message": "type Hostname requires only hostname, and type URI requires only uri",
 }]))]
 pub(crate) struct AltName {
-    /// What the name is.
+    /// The type of the name. Only Hostname is supported.
     #[serde(rename = "type")]
-    #[expect(dead_code, reason = "the schema ties it to the other fields")]
+    #[expect(dead_code, reason = "a schema rule validates it against the other fields")]
     pub(crate) name_type: AltNameType,
-    /// A host name.
+    /// The DNS name, for type Hostname.
     pub(crate) hostname: Option<Hostname>,
-    /// A URI.
+    /// The URI, for type URI.
     #[schemars(length(min = 1, max = 253))]
     pub(crate) uri: Option<String>,
 }
 
-/// What a name in a certificate is.
+/// The type of a subject alternative name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
 pub(crate) enum AltNameType {
-    /// A host name.
+    /// A DNS name.
     Hostname,
     /// A URI.
     #[serde(rename = "URI")]

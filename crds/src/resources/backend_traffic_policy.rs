@@ -1,4 +1,4 @@
-//! BackendTrafficPolicy of Envoy Gateway: limits, and how long and how often backends are tried.
+//! BackendTrafficPolicy (Envoy Gateway): rate limits, retries, timeouts and concurrency limits.
 
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -9,32 +9,32 @@ use super::reference::{PolicyTarget, TargetSelector};
 use super::text::{GatewayDuration, Untyped};
 use super::{ENVOY_GROUP, Resource};
 
-/// How requests to some routes are limited, and how long and how often their backends are tried. Every other field is told to be not honoured.
+/// Rate limits, retries, timeouts and concurrency limits for routes. All other fields are reported as not honoured.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-preserve-unknown-fields" = true))]
 pub struct BackendTrafficPolicySpec {
-    /// What it is for; in older manifests.
+    /// A single target, as used in older manifests.
     pub(crate) target_ref: Option<PolicyTarget>,
-    /// What it is for.
+    /// The resources that the policy applies to. At most 16.
     #[serde(default)]
     #[schemars(length(max = 16))]
     pub(crate) target_refs: Vec<PolicyTarget>,
-    /// What it is for, by labels.
+    /// Selects the targets by label. At most 16.
     #[serde(default)]
     #[schemars(length(max = 16))]
     pub(crate) target_selectors: Vec<TargetSelector>,
-    /// The limits.
+    /// Rate limits.
     pub(crate) rate_limit: Option<RateLimit>,
-    /// When and how often another backend is tried, or the same one again.
+    /// When and how often a request is retried, on the same backend or another one.
     pub(crate) retry: Option<Retry>,
-    /// How long answers may take.
+    /// Request timeouts.
     pub(crate) timeout: Option<PolicyTimeout>,
-    /// How much a backend is asked for at once.
+    /// Limits concurrent requests to each backend.
     pub(crate) circuit_breaker: Option<CircuitBreaker>,
 }
 
-/// The fields that are read.
+/// The supported fields.
 pub(crate) const READ_FIELDS: [&str; 10] = [
     "targetRef",
     "targetRefs",
@@ -48,137 +48,137 @@ pub(crate) const READ_FIELDS: [&str; 10] = [
     "circuitBreaker.maxParallelRequests",
 ];
 
-/// Further attempts. What else stands here is told to be not honoured, as everywhere below.
+/// Retry settings. Other fields, at any depth, are reported as not honoured.
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-preserve-unknown-fields" = true))]
 pub(crate) struct Retry {
-    /// How many after the first; at most three when absent.
+    /// The max number of retries after the first attempt. Defaults to 3.
     #[schemars(extend("minimum" = 0))]
     pub(crate) num_retries: Option<u32>,
-    /// What holds for each attempt.
+    /// Settings for each attempt.
     #[serde(rename = "perRetry")]
     pub(crate) each: Option<PerRetry>,
-    /// What else is tried again.
+    /// Additional conditions that cause a retry.
     #[serde(rename = "retryOn")]
     pub(crate) on: Option<RetryOn>,
 }
 
-/// One attempt.
+/// Settings for each attempt.
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-preserve-unknown-fields" = true))]
 pub(crate) struct PerRetry {
-    /// A backend that has not answered by then is left.
+    /// The max wait for a backend to respond before the attempt is abandoned.
     pub(crate) timeout: Option<GatewayDuration>,
 }
 
-/// What is tried again, beside overload and failures, which always are.
+/// Additional retry conditions. Overload and failures are always retried.
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-preserve-unknown-fields" = true))]
 pub(crate) struct RetryOn {
-    /// Answers with these statuses.
+    /// The HTTP status codes to retry. At most 64.
     #[serde(default)]
     #[schemars(length(max = 64))]
     pub(crate) http_status_codes: Vec<u16>,
 }
 
-/// Bounds on time.
+/// The timeouts of a policy.
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-preserve-unknown-fields" = true))]
 pub(crate) struct PolicyTimeout {
-    /// Those of HTTP.
+    /// HTTP timeouts.
     pub(crate) http: Option<HttpTimeout>,
 }
 
-/// Bounds on the time of an exchange.
+/// HTTP timeouts.
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-preserve-unknown-fields" = true))]
 pub(crate) struct HttpTimeout {
-    /// The whole of it, where the route says nothing; `0s` for none.
+    /// The max duration of the request, unless the route sets its own. `0s` disables it.
     pub(crate) request_timeout: Option<GatewayDuration>,
-    /// Its silences.
+    /// The max time without data from the backend.
     pub(crate) stream_idle_timeout: Option<GatewayDuration>,
 }
 
-/// How much a backend is asked for at once.
+/// A limit on concurrent requests to a backend.
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-preserve-unknown-fields" = true))]
 pub(crate) struct CircuitBreaker {
-    /// Requests that a backend has at the same time, from all nodes together.
+    /// The max number of concurrent requests to a backend, across all nodes.
     #[schemars(extend("minimum" = 0))]
     pub(crate) max_parallel_requests: Option<u64>,
 }
 
-/// Limits.
+/// Rate limit settings.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct RateLimit {
-    /// Which of the two is meant; both when absent.
+    /// Selects the global or the local limits. Defaults to both.
     #[serde(rename = "type")]
     pub(crate) limit_type: Option<RateLimitType>,
-    /// Limits over all nodes.
+    /// Cluster-wide rate limits.
     pub(crate) global: Option<GlobalRateLimit>,
-    /// Limits of each node by itself; not served.
+    /// Per-node rate limits. Not supported.
     pub(crate) local: Option<Untyped>,
 }
 
-/// Kinds of limits.
+/// The scope of a rate limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
 pub(crate) enum RateLimitType {
-    /// Over all nodes.
+    /// Cluster-wide.
     Global,
-    /// Of each node by itself.
+    /// Per node.
     Local,
 }
 
-/// Limits over all nodes.
+/// Cluster-wide rate limits.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct GlobalRateLimit {
-    /// The limits; each that matches a request must have room for it.
+    /// The rate limit rules. A request must be within every limit that matches it. At most 128.
     #[schemars(length(max = 128))]
     pub(crate) rules: Vec<RateLimitRule>,
 }
 
-/// One limit.
+/// A rate limit rule.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct RateLimitRule {
-    /// Which requests it is for; all of the targets' when empty.
+    /// Selects the requests that the limit applies to. If empty, it applies to all requests of the targets. At most 8.
     #[serde(default)]
     #[schemars(length(max = 8))]
     pub(crate) client_selectors: Vec<ClientSelector>,
-    /// How much there is.
+    /// The allowed amount per unit of time.
     pub(crate) limit: RateLimitValue,
-    /// What a request counts; 1 when absent.
+    /// The amount that a request consumes. Defaults to 1.
     pub(crate) cost: Option<RateLimitCost>,
-    /// All targets share one counter; otherwise each route has its own.
+    /// If true, all targets share one counter. Otherwise each route has its own.
     #[serde(default)]
     pub(crate) shared: bool,
-    /// Counts, never refuses.
+    /// If true, requests are counted but never refused.
     #[serde(default)]
     pub(crate) shadow_mode: bool,
 }
 
-/// How much there is in which time.
+/// An allowed amount per unit of time.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct RateLimitValue {
-    /// How much.
+    /// The number of requests, or of cost units, allowed in each window.
     #[schemars(extend("minimum" = 0))]
     pub(crate) requests: u64,
-    /// In which time.
+    /// The length of the window.
     pub(crate) unit: RateLimitUnit,
-    /// A limit that another filter writes; there are none here.
+    /// Reads the limit from Envoy dynamic metadata. Not supported.
     pub(crate) from_metadata: Option<Untyped>,
 }
 
-/// The times of limits.
+/// The length of a rate limit window.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
 pub(crate) enum RateLimitUnit {
     /// Each second.
@@ -195,48 +195,48 @@ pub(crate) enum RateLimitUnit {
     Year,
 }
 
-/// What a request counts.
+/// The amount that a request consumes.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct RateLimitCost {
-    /// When it comes; 1 when absent.
+    /// The amount charged when the request arrives. Defaults to 1.
     pub(crate) request: Option<CostSpecifier>,
-    /// When its answer is whole.
+    /// The amount charged when the response is complete.
     pub(crate) response: Option<CostSpecifier>,
 }
 
-/// Where a count comes from.
+/// A fixed or usage-based amount.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 #[schemars(extend("x-kubernetes-validations" = [
-    {"rule": "self.from == 'Number' ? has(self.number) && !has(self.metadata) : has(self.metadata) && !has(self.number)", "message": "Number comes with number, Metadata with metadata"},
+    {"rule": "self.from == 'Number' ? has(self.number) && !has(self.metadata) : has(self.metadata) && !has(self.number)", "message": "Number requires only number, and Metadata requires only metadata"},
 ]))]
 pub(crate) struct CostSpecifier {
-    /// Which of the two it is.
+    /// The source of the amount.
     pub(crate) from: CostFrom,
-    /// The count itself.
+    /// The fixed amount, for Number.
     #[schemars(extend("minimum" = 0))]
     pub(crate) number: Option<u64>,
-    /// A count of the request's usage.
+    /// A cost calculated from the request's usage, for Metadata.
     pub(crate) metadata: Option<CostMetadata>,
 }
 
-/// Where a count comes from.
+/// The source of an amount.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
 pub(crate) enum CostFrom {
-    /// It is written here.
+    /// The `number` field.
     Number,
-    /// It is one of the route's llmRequestCosts.
+    /// An entry of the route's llmRequestCosts.
     Metadata,
 }
 
-/// One of the route's llmRequestCosts.
+/// A reference to an entry of the route's llmRequestCosts.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct CostMetadata {
-    /// `io.envoy.ai_gateway`.
+    /// The metadata namespace: `io.envoy.ai_gateway`.
     pub(crate) namespace: String,
-    /// Its metadataKey.
+    /// The metadataKey of the entry.
     pub(crate) key: String,
 }
 

@@ -1,4 +1,4 @@
-//! Budget: a promise about what may be spent.
+//! Budget: a limit on requests, tokens or cost in a time window.
 
 use std::collections::BTreeMap;
 
@@ -9,138 +9,143 @@ use super::definition::{Crd, Definition, definition_of_spec};
 use super::text::{AmountText, DayText, GatewayDuration, HeaderName, Pattern, Untyped};
 use super::{OWN_GROUP, Resource};
 
-/// At most so much, of this unit, in each window, for each of those that it is divided by.
+/// Limits requests, tokens or cost in a time window, in total or separately per team, user, model or other dimension.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct BudgetSpec {
-    /// Whom it covers: all conditions must hold. Everybody when absent.
+    /// Selects the requests that the budget applies to. All conditions must match, and `*` in a value matches any
+    /// sequence of characters. Defaults to all requests.
     #[serde(default, rename = "match")]
     pub(crate) covers: BudgetMatch,
-    /// What it is divided by: organization, team, user, consumer, endUser, apiKey, model, route, backend, header:NAME or
-    /// label:NAME. One bucket for all when empty.
+    /// The dimensions that split the budget into separate buckets: organization, team, user, consumer, endUser, apiKey,
+    /// model, route, backend, header:NAME or label:NAME. If empty, all requests share one bucket. At most 8.
     #[serde(default)]
     #[schemars(length(max = 8), extend("x-kubernetes-list-type" = "set"))]
     pub(crate) per: Vec<DivisionText>,
-    /// What is counted: requests, inputTokens, outputTokens, totalTokens, cachedInputTokens, reasoningTokens, cost, or
-    /// {cel: expression} over the variables that an AIGatewayRoute's llmRequestCosts have.
+    /// The unit to count: requests, inputTokens, outputTokens, totalTokens, cachedInputTokens, reasoningTokens, cost,
+    /// or {cel: expression}. An expression has the same variables as an AIGatewayRoute's llmRequestCosts.
     pub(crate) unit: Untyped,
-    /// How much: a whole number, with k, M or G behind it where that helps, or for cost a sum such as `250.00 USD`.
+    /// The limit of each bucket: an integer with an optional suffix k, M or G, or for cost an amount such as `250.00
+    /// USD`.
     pub(crate) limit: AmountText,
-    /// When it is whole again.
+    /// When the budget resets. Exactly one of `every`, `rolling` and `lifetime` must be set.
     pub(crate) window: BudgetWindow,
-    /// How much of each bucket only one region's nodes may spend, by the name of their --region. Written as the limit is, and
-    /// together no more than it. Not for rolling windows.
+    /// The part of each bucket that only one region may spend, keyed by the nodes' --region. The amounts have the
+    /// format of `limit`, and their sum must not exceed it. Not supported for rolling windows. At most 64 regions.
     #[serde(default)]
-    // Without an amount's rule: an API server finds it too costly for so many.
+    // Omits the CEL rule of `AmountText`: for 64 entries it exceeds the API server's cost limit.
     #[schemars(extend("maxProperties" = 64, "additionalProperties" = {"x-kubernetes-int-or-string": true}))]
     pub(crate) reserved: BTreeMap<String, AmountText>,
-    /// How exactly it is kept: strict, shadow, or {bounded: {perNode: amount}}.
+    /// How the limit is enforced. `strict`, the default, reserves a request's cost before admitting it. `{bounded:
+    /// {perNode: amount}}` lets each node exceed the limit by that amount. `shadow` only counts.
     #[serde(default)]
     pub(crate) enforcement: Option<Untyped>,
-    /// What becomes of a request that it can't cover.
+    /// The action for a request that exceeds the budget. Refuse, the default, refuses it. NextPriority sends it to the
+    /// backends of the next priority.
     #[serde(default)]
     pub(crate) on_exhausted: OnExhaustedText,
 }
 
-/// Conditions on a request. In every text `*` stands for any run of characters.
+/// Conditions on a request. In every value, `*` matches any sequence of characters.
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct BudgetMatch {
-    /// The consumer's organisation.
+    /// The consumer's organization.
     pub(crate) organization: Option<Pattern>,
     /// The consumer's team.
     pub(crate) team: Option<Pattern>,
     /// The consumer's user.
     pub(crate) user: Option<Pattern>,
-    /// The Consumer, as `namespace/name`, or its name in the Budget's own namespace.
+    /// The Consumer, as `namespace/name`, or as a name in the Budget's namespace.
     pub(crate) consumer: Option<Pattern>,
-    /// The end user whom a Consumer names that is trustedForEndUsers; other callers count as themselves, by the name of their
-    /// Consumer.
+    /// The end user named in a request from a Consumer with trustedForEndUsers. For other Consumers, the Consumer's
+    /// name is used as the end user.
     pub(crate) end_user: Option<Pattern>,
-    /// The consumer's labels.
+    /// Labels that the consumer must have. At most 8.
     #[serde(default)]
     #[schemars(extend("maxProperties" = 8))]
     pub(crate) labels: BTreeMap<String, Pattern>,
-    /// The model that the client asks for: one of these.
+    /// The requested model must match one of these. At most 256.
     #[serde(default)]
     #[schemars(length(max = 256))]
     pub(crate) models: Vec<Pattern>,
-    /// The AIGatewayRoute that is taken, as `namespace/name`, or its name in the Budget's own namespace: one of these.
+    /// The selected AIGatewayRoute must match one of these, given as `namespace/name` or as a name in the Budget's
+    /// namespace. At most 256.
     #[serde(default)]
     #[schemars(length(max = 256))]
     pub(crate) routes: Vec<Pattern>,
-    /// The AIServiceBackend that is asked, named as routes are: one of these.
+    /// The selected AIServiceBackend must match one of these, named like `routes`. At most 256.
     #[serde(default)]
     #[schemars(length(max = 256))]
     pub(crate) backends: Vec<Pattern>,
-    /// The request's headers.
+    /// Request headers that must all match. At most 16.
     #[serde(default)]
     #[schemars(length(max = 16), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     pub(crate) headers: Vec<HeaderPattern>,
 }
 
-/// A condition on one header.
+/// A header condition.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct HeaderPattern {
-    /// Its name.
+    /// Name of the header.
     pub(crate) name: HeaderName,
-    /// Its value.
+    /// The value to match. `*` matches any sequence of characters.
     pub(crate) value: Pattern,
 }
 
-/// When a budget is whole again: with a calendar, steadily, or never.
+/// When a budget resets: on a calendar schedule, continuously, or never.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 #[schemars(extend("x-kubernetes-validations" = [
     {
         "rule": "[has(self.every), has(self.rolling), has(self.lifetime)].filter(present, present).size() == 1",
-        "message": "exactly one of every, rolling and lifetime",
+        "message": "must have exactly one of every, rolling, lifetime",
     },
-    {"rule": "!has(self.timeZone) || has(self.every)", "message": "timeZone comes with every"},
-    {"rule": "!has(self.burst) || has(self.rolling)", "message": "burst comes with rolling"},
+    {"rule": "!has(self.timeZone) || has(self.every)", "message": "timeZone requires every"},
+    {"rule": "!has(self.burst) || has(self.rolling)", "message": "burst requires rolling"},
     {
         "rule": "!has(self.hour) || has(self.every) && self.every in ['day', 'week', 'month', 'year']",
-        "message": "hour comes with every: day, week, month or year",
+        "message": "hour requires every: day, week, month or year",
         "fieldPath": ".hour",
     },
     {
         "rule": "!has(self.day) || has(self.every) && (string(self.day).endsWith('day') ? self.every == 'week' : self.every in ['month', 'year'])",
-        "message": "day is one of the week with every: week, and a number with every: month or year",
+        "message": "day must be a weekday name with every: week, or a number with every: month or year",
         "fieldPath": ".day",
     },
     {
         "rule": "!has(self.month) || has(self.every) && self.every == 'year'",
-        "message": "month comes with every: year",
+        "message": "month requires every: year",
         "fieldPath": ".month",
     },
 ]))]
 pub(crate) struct BudgetWindow {
-    /// At the start of each second, minute, hour, day, week (Monday), month or year.
+    /// Resets the budget at the start of each second, minute, hour, day, week, month or year.
     pub(crate) every: Option<PeriodText>,
-    /// The time zone whose calendar counts, as IANA names it; UTC when absent.
+    /// The IANA time zone of the calendar. Requires `every`. Defaults to UTC.
     #[schemars(length(min = 1, max = 64))]
     pub(crate) time_zone: Option<String>,
-    /// The hour of the day at which a day, week, month or year begins: 0 to 23; midnight when absent.
+    /// The hour at which a day, week, month or year starts, from 0 to 23. Defaults to 0.
     #[schemars(range(min = 0, max = 23))]
     pub(crate) hour: Option<i8>,
-    /// The day on which a week begins, such as Wednesday, or a month or year: 1 to 31, which is the last day of shorter
-    /// months. The first one when absent.
+    /// The day on which the window starts: a name such as Wednesday for a week, or 1 to 31 for a month or year. In a
+    /// shorter month, the last day is used. Defaults to Monday or 1.
     pub(crate) day: Option<DayText>,
-    /// The month in which a year begins: 1 to 12; January when absent.
+    /// The month in which a year starts, from 1 to 12. Defaults to 1.
     #[schemars(range(min = 1, max = 12))]
     pub(crate) month: Option<i8>,
-    /// Steadily: the limit becomes free over this time.
+    /// Refills the budget continuously, at a rate of `limit` per this duration.
     pub(crate) rolling: Option<GatewayDuration>,
-    /// The most that may be spent at once; the limit when absent.
+    /// The max amount that can be spent at once. Requires `rolling`. Defaults to `limit`.
     pub(crate) burst: Option<AmountText>,
-    /// Never.
-    #[schemars(extend("x-kubernetes-validations" = [{"rule": "self", "message": "lifetime is true or absent"}]))]
-    #[expect(dead_code, reason = "without the other two it is what is left")]
+    /// The budget never resets. Must be true if set.
+    #[schemars(extend("x-kubernetes-validations" = [{"rule": "self", "message": "lifetime must be true if set"}]))]
+    #[expect(dead_code, reason = "implied when every and rolling are unset")]
     pub(crate) lifetime: Option<bool>,
 }
 
-/// How often a calendar's windows begin.
+/// The period of a calendar window.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub(crate) enum PeriodText {
@@ -152,25 +157,25 @@ pub(crate) enum PeriodText {
     Hour,
     /// Each day.
     Day,
-    /// Each Monday.
+    /// Each week, from Monday by default.
     Week,
-    /// Each first of a month.
+    /// Each month, from the first day by default.
     Month,
-    /// Each first of January.
+    /// Each year, from January 1 by default.
     Year,
 }
 
-/// What becomes of a request that an exhausted budget covers.
+/// The action for a request that matches an exhausted budget.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, serde::Serialize, JsonSchema)]
 pub(crate) enum OnExhaustedText {
-    /// It is refused.
+    /// Refuses the request.
     #[default]
     Refuse,
-    /// It goes to the backends of the next priority.
+    /// Sends the request to the backends of the next priority.
     NextPriority,
 }
 
-/// What a budget can be divided by.
+/// A dimension that splits a budget into buckets.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(transparent)]
 pub(crate) struct DivisionText(

@@ -1,87 +1,88 @@
-//! Which requests a limit is for, as Envoy Gateway writes it: part of BackendTrafficPolicy and QuotaPolicy.
+//! Envoy Gateway's client selectors, which choose the requests that a limit applies to. Used by BackendTrafficPolicy
+//! and QuotaPolicy.
 
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::text::{HeaderName, Untyped};
 
-/// Conditions on a request, all of which must hold.
+/// Conditions on a request, which must all match.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 #[schemars(extend("minProperties" = 1))]
 pub(crate) struct ClientSelector {
-    /// Conditions on headers, all of which must hold.
+    /// Header conditions, which must all match. At most 16.
     #[serde(default)]
     #[schemars(length(max = 16))]
     pub(crate) headers: Vec<HeaderSelector>,
-    /// Methods, of which one must be the request's.
+    /// The request method must match one of these. At most 16.
     #[serde(default)]
     #[schemars(length(max = 16))]
     pub(crate) methods: Vec<MethodSelector>,
-    /// What the path must be.
+    /// A condition on the request path.
     pub(crate) path: Option<PathSelector>,
-    /// Where the request must come from.
+    /// A condition on the client's IP address.
     #[serde(rename = "sourceCIDR")]
     pub(crate) source_cidr: Option<SourceSelector>,
-    /// Conditions on the query; not served.
+    /// Conditions on query parameters. Not supported.
     #[serde(default)]
     pub(crate) query_params: Vec<Untyped>,
 }
 
-/// A condition on one header.
+/// A header condition.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct HeaderSelector {
-    /// How the value is compared.
+    /// How the value is compared. Distinct matches any value and gives each value its own bucket. Defaults to Exact.
     #[serde(default, rename = "type")]
     pub(crate) selector_type: HeaderSelectorType,
     /// Name of the header.
     pub(crate) name: HeaderName,
-    /// The value; none for Distinct.
+    /// The value or regular expression to match. Omit for Distinct. At most 1024 characters.
     #[schemars(length(max = 1024))]
     pub(crate) value: Option<String>,
-    /// The condition holds where the value does not fit; also where the header is absent, so that nobody gets around a
-    /// limit by leaving it out.
+    /// If true, the condition matches when the value does not. It also matches when the header is missing, so that
+    /// clients cannot avoid a limit by omitting the header.
     #[serde(default)]
     pub(crate) invert: bool,
 }
 
-/// How a header's value is compared.
+/// How a header value is compared.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, serde::Serialize, JsonSchema)]
 pub(crate) enum HeaderSelectorType {
-    /// It is the value.
+    /// The header equals the value.
     #[default]
     Exact,
-    /// It fits the value.
+    /// The header matches the regular expression.
     RegularExpression,
-    /// Any; each has a bucket of its own.
+    /// Any value matches, and each value has its own bucket.
     Distinct,
 }
 
-/// A method.
+/// A condition on the request method.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct MethodSelector {
-    /// The method.
+    /// The HTTP method, in upper case.
     #[schemars(length(min = 1, max = 16), regex(pattern = "^[A-Z]+$"))]
     pub(crate) value: String,
-    /// Any other method.
+    /// If true, all other methods match instead.
     #[serde(default)]
     pub(crate) invert: bool,
 }
 
-/// What a path must be.
+/// A condition on the request path.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct PathSelector {
-    /// How it is compared.
+    /// How the path is compared. PathPrefix matches complete segments. Defaults to PathPrefix.
     #[serde(default, rename = "type")]
     pub(crate) selector_type: PathSelectorType,
-    /// The path.
+    /// The path, prefix or regular expression. Defaults to `/`. At most 1024 characters.
     #[serde(default = "root")]
     #[schemars(length(max = 1024))]
     pub(crate) value: String,
-    /// Any other path.
+    /// If true, all other paths match instead.
     #[serde(default)]
     pub(crate) invert: bool,
 }
@@ -89,34 +90,34 @@ pub(crate) struct PathSelector {
 /// How a path is compared.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, serde::Serialize, JsonSchema)]
 pub(crate) enum PathSelectorType {
-    /// It is the value.
+    /// The path equals the value.
     Exact,
-    /// It begins with the value, in whole segments.
+    /// The path starts with the value, compared by complete segments.
     #[default]
     PathPrefix,
-    /// It fits the value.
+    /// The path matches the regular expression.
     RegularExpression,
 }
 
-/// Where a request must come from.
+/// A condition on the client's IP address.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct SourceSelector {
-    /// Whether all addresses share a bucket.
+    /// With Exact, all addresses in the range share one bucket. With Distinct, each has its own. Defaults to Exact.
     #[serde(default, rename = "type")]
     pub(crate) selector_type: SourceSelectorType,
-    /// The addresses, such as `192.168.0.0/24`.
+    /// The address range in CIDR notation, such as `192.168.0.0/24`.
     #[schemars(length(min = 1, max = 256))]
     pub(crate) value: String,
 }
 
-/// Whether addresses share a bucket.
+/// Whether the addresses in a range share a bucket.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, serde::Serialize, JsonSchema)]
 pub(crate) enum SourceSelectorType {
-    /// They do.
+    /// All addresses share one bucket.
     #[default]
     Exact,
-    /// Each has its own.
+    /// Each address has its own bucket.
     Distinct,
 }
 

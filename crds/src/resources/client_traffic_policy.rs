@@ -1,4 +1,4 @@
-//! ClientTrafficPolicy of Envoy Gateway, as far as it says how large a request may be.
+//! ClientTrafficPolicy (Envoy Gateway). Only the request body size limit is supported.
 
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -8,37 +8,37 @@ use super::reference::{PolicyTarget, TargetSelector};
 use super::text::QuantityText;
 use super::{ENVOY_GROUP, Resource};
 
-/// How clients of some Gateways are treated. Every other field is told to be not honoured; one that asks for clients'
-/// certificates closes the Gateway.
+/// Settings for the clients of Gateways. Unsupported fields are reported as not honoured. A policy that requires client
+/// certificates disables its Gateways.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-preserve-unknown-fields" = true))]
 pub struct ClientTrafficPolicySpec {
-    /// What it is for; in older manifests.
+    /// A single target, as used in older manifests.
     pub(crate) target_ref: Option<PolicyTarget>,
-    /// What it is for.
+    /// The Gateways that the policy applies to. At most 16.
     #[serde(default)]
     #[schemars(length(max = 16))]
     pub(crate) target_refs: Vec<PolicyTarget>,
-    /// What it is for, by labels.
+    /// Selects the targets by label. At most 16.
     #[serde(default)]
     #[schemars(length(max = 16))]
     pub(crate) target_selectors: Vec<TargetSelector>,
-    /// Bounds of a connection.
+    /// Limits for client connections.
     pub(crate) connection: Option<ClientConnection>,
 }
 
-/// The fields that are read.
+/// The supported fields.
 pub(crate) const READ_FIELDS: [&str; 4] = ["targetRef", "targetRefs", "targetSelectors", "connection"];
-/// The field of `connection` that is read.
+/// The only supported field of `connection`.
 pub(crate) const READ_OF_CONNECTION: &str = "bufferLimit";
 
-/// Bounds of a connection.
+/// Limits for client connections.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-preserve-unknown-fields" = true))]
 pub(crate) struct ClientConnection {
-    /// The largest request body.
+    /// The max size of a request body, such as `50Mi`.
     pub(crate) buffer_limit: Option<QuantityText>,
 }
 

@@ -1,4 +1,4 @@
-//! ConfigMap of the core group.
+//! ConfigMap (core API group).
 
 use std::collections::BTreeMap;
 
@@ -12,15 +12,15 @@ use super::definition::{Definition, definition_of_content};
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct ConfigMapContent {
-    /// Texts by key.
+    /// String values by key.
     #[serde(default)]
     pub(crate) data: BTreeMap<String, String>,
-    /// Bytes by key, in base64.
+    /// Base64-encoded values by key.
     #[serde(default)]
-    #[expect(dead_code, reason = "nothing refers to it")]
+    #[expect(dead_code, reason = "accepted but unused")]
     pub(crate) binary_data: BTreeMap<String, String>,
-    /// Can't be changed, only replaced.
-    #[expect(dead_code, reason = "nothing refers to it")]
+    /// If true, the ConfigMap can be replaced but not updated.
+    #[expect(dead_code, reason = "accepted but unused")]
     pub(crate) immutable: Option<bool>,
 }
 

@@ -1,4 +1,4 @@
-//! Consumer: who calls, and how the gateway recognises them.
+//! Consumer: a client and its credentials.
 
 use std::collections::BTreeMap;
 
@@ -9,98 +9,101 @@ use super::definition::{Crd, Definition, definition_of_spec};
 use super::text::{NameText, ObjectName, Pattern};
 use super::{OWN_GROUP, Resource};
 
-/// A caller: what budgets and the ledger know it by, and what it proves itself with.
+/// A client of the gateway: its credentials, and its identity in budgets and in the ledger.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct ConsumerSpec {
-    /// The organisation that it belongs to.
+    /// The consumer's organization. At most 128 characters.
     pub(crate) organization: Option<NameText>,
-    /// The team that it belongs to.
+    /// The consumer's team. At most 128 characters.
     pub(crate) team: Option<NameText>,
-    /// The user that it is.
+    /// The user that the consumer represents. At most 128 characters.
     pub(crate) user: Option<NameText>,
-    /// What else budgets may tell it by.
+    /// Additional attributes that budgets can match or be split by. At most 32.
     #[serde(default)]
     #[schemars(extend("maxProperties" = 32))]
     pub(crate) labels: BTreeMap<String, NameText>,
-    /// It says truly for which end user it calls, as its requests name them (`user` or `safety_identifier`,
-    /// `metadata.user_id` in Anthropic's dialect): budgets by endUser count each apart. Others count as themselves.
+    /// If true, the gateway trusts the end user named in this consumer's requests (`user`, `safety_identifier`, or
+    /// Anthropic's `metadata.user_id`), and budgets per endUser count each one separately. Otherwise the consumer
+    /// itself counts as the end user.
     #[serde(default)]
     pub(crate) trusted_for_end_users: bool,
-    /// The keys that it may present. Each lives until it is taken away or its notAfter.
+    /// The consumer's API keys. A key is valid until it is removed or its notAfter time is reached. At most 32.
     #[serde(default)]
     #[schemars(length(max = 32), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     pub(crate) api_keys: Vec<ApiKey>,
-    /// The subject of the tokens that it may present.
+    /// Identifies the consumer by the issuer and subject of a JWT.
     pub(crate) jwt: Option<JwtSubject>,
-    /// What it may call, and how often at once; everything when absent.
+    /// Restricts the consumer's models, routes, Gateways and concurrency. `*` in a name matches any sequence of
+    /// characters. Unrestricted by default.
     #[serde(default)]
     pub(crate) limited_to: LimitedTo,
 }
 
-/// What a caller may call. In every text `*` stands for any run of characters; what is absent is not limited.
+/// Access restrictions. `*` in a name matches any sequence of characters. An unset field does not restrict.
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct LimitedTo {
-    /// The models that it may ask for: one of these.
+    /// The allowed models. If empty, all are allowed. At most 256.
     #[serde(default)]
     #[schemars(length(max = 256))]
     pub(crate) models: Vec<Pattern>,
-    /// The routes by which it may be served, as `namespace/name`, or their names in the Consumer's own namespace.
+    /// The allowed routes, as `namespace/name` or as names in the Consumer's namespace. If empty, all are allowed. At
+    /// most 256.
     #[serde(default)]
     #[schemars(length(max = 256))]
     pub(crate) routes: Vec<Pattern>,
-    /// The Gateways where it may call, named as routes are.
+    /// The allowed Gateways, named like `routes`. If empty, all are allowed. At most 64.
     #[serde(default)]
     #[schemars(length(max = 64))]
     pub(crate) gateways: Vec<Pattern>,
-    /// Requests that run at the same time, on all nodes together.
+    /// The max number of concurrent requests across all nodes, from 1 to 1000000. Unlimited by default.
     #[schemars(range(min = 1, max = 1_000_000))]
     pub(crate) requests_at_once: Option<u32>,
 }
 
-/// A key, by the Secret that holds it or by its hash alone.
+/// An API key, given as a Secret reference or as a hash.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 #[schemars(extend("x-kubernetes-validations" = [
-    {"rule": "has(self.secretRef) != has(self.hash)", "message": "a key has either secretRef or hash"},
+    {"rule": "has(self.secretRef) != has(self.hash)", "message": "must have exactly one of secretRef, hash"},
 ]))]
 pub(crate) struct ApiKey {
-    /// What budgets and the ledger call the key.
+    /// The name of the key in budgets and in the ledger. Must be a DNS label of at most 63 characters.
     #[schemars(length(min = 1, max = 63), regex(pattern = super::text::DNS_LABEL))]
     pub(crate) name: String,
-    /// The Secret that holds the key.
+    /// The Secret that holds the key. Exactly one of `secretRef` and `hash` must be set.
     pub(crate) secret_ref: Option<KeyReference>,
-    /// The key's SHA-256, as `sha256:` and 64 hexadecimal digits in lower case.
+    /// The SHA-256 hash of the key, as `sha256:` followed by 64 lowercase hex digits.
     #[schemars(regex(pattern = r"^sha256:[0-9a-f]{64}$"))]
     pub(crate) hash: Option<String>,
-    /// The moment from which the key is refused.
+    /// The time (RFC 3339) at which the key expires. By default, it never expires.
     #[schemars(extend("format" = "date-time"))]
     pub(crate) not_after: Option<String>,
-    /// What this key is for, of what its Consumer may call.
+    /// Restrictions for this key, in addition to those of the Consumer.
     #[serde(default)]
     pub(crate) limited_to: LimitedTo,
 }
 
-/// One key of a Secret in the same namespace.
+/// A reference to one entry of a Secret in the same namespace.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct KeyReference {
     /// Name of the Secret.
     pub(crate) name: ObjectName,
-    /// The key in it.
+    /// The key of the entry in the Secret.
     #[schemars(length(min = 1, max = 253))]
     pub(crate) key: String,
 }
 
-/// A subject of one issuer's tokens.
+/// The issuer and subject of a JWT.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct JwtSubject {
-    /// The token's `iss`, as a SecurityPolicy's provider has it.
+    /// The token's `iss` claim. Must equal the issuer of a JWT provider in a SecurityPolicy.
     #[schemars(length(min = 1, max = 253))]
     pub(crate) issuer: String,
-    /// The token's `sub`.
+    /// The token's `sub` claim.
     #[schemars(length(min = 1, max = 253))]
     pub(crate) subject: String,
 }

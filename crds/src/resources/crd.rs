@@ -1,4 +1,4 @@
-//! CustomResourceDefinitions of our kinds, from the same schemas that check files.
+//! Generates the CustomResourceDefinitions from the same schemas that validate manifest files.
 
 use serde_json::{Value, json};
 
@@ -6,7 +6,7 @@ use super::definition::{Crd, Definition};
 use super::definitions;
 use crate::schema::yaml_of;
 
-/// The CRD YAML of the AI gateway's kinds, several documents; the same text on every call.
+/// Returns the CRDs as multi-document YAML. The output is deterministic.
 pub fn crd_yaml() -> String {
     let documents = definitions().into_iter().filter_map(|definition| {
         let crd = definition.crd.as_ref()?;
@@ -40,7 +40,7 @@ fn document(definition: &Definition, crd: &Crd) -> Value {
                     "{}/{version} {} is deprecated; use {}",
                     definition.group,
                     definition.kind,
-                    stored.expect("a kind has a version")
+                    stored.expect("every kind has a version")
                 ));
             }
             entry
@@ -62,11 +62,11 @@ fn document(definition: &Definition, crd: &Crd) -> Value {
 fn version_entry(definition: &Definition, version: &str) -> Value {
     let mut schema = definition.schema_in(version);
     let described =
-        [("apiVersion", "Group and version of this object's form."), ("kind", "Kind of this object.")];
+        [("apiVersion", "API group and version of this object."), ("kind", "Kind of this object.")];
     for (name, description) in described {
         schema["properties"][name] = json!({"type": "string", "description": description});
     }
-    schema["properties"]["metadata"] = json!({"type": "object"}); // API servers know what is in it, and want nothing said.
+    schema["properties"]["metadata"] = json!({"type": "object"}); // The API server forbids a description here.
     schema["properties"]["status"] = status(definition.kind);
     schema["description"] = schema["properties"]["spec"]["description"].clone();
     json!({
@@ -78,7 +78,7 @@ fn version_entry(definition: &Definition, version: &str) -> Value {
         "additionalPrinterColumns": [{
             "name": "Status",
             "type": "string",
-            "description": "Type of the newest condition.",
+            "description": "Type of the latest condition.",
             "jsonPath": ".status.conditions[-1:].type",
         }],
     })
@@ -87,7 +87,7 @@ fn version_entry(definition: &Definition, version: &str) -> Value {
 fn status(kind: &str) -> Value {
     let mut conditions = json!({
         "type": "array",
-        "description": "What became of the resource; the newest last.",
+        "description": "The conditions of the resource, with the latest one last.",
         "items": condition(),
     });
     if kind == "GatewayConfig" {
@@ -97,31 +97,31 @@ fn status(kind: &str) -> Value {
     }
     json!({
         "type": "object",
-        "description": "Written by the gateway.",
+        "description": "The status of the resource, set by the gateway.",
         "properties": {"conditions": conditions},
     })
 }
 
-/// A condition as Kubernetes defines it (meta/v1).
+/// Returns the schema of a Kubernetes `meta/v1` Condition.
 fn condition() -> Value {
     json!({
         "type": "object",
-        "description": "One statement about the resource.",
+        "description": "One aspect of the resource's current state.",
         "required": ["lastTransitionTime", "message", "reason", "status", "type"],
         "properties": {
             "lastTransitionTime": {"type": "string", "format": "date-time", "description": "When the status last changed."},
-            "message": {"type": "string", "maxLength": 32768, "description": "The reason for people."},
-            "observedGeneration": {"type": "integer", "format": "int64", "minimum": 0, "description": "Generation that the statement is about."},
+            "message": {"type": "string", "maxLength": 32768, "description": "A human-readable explanation."},
+            "observedGeneration": {"type": "integer", "format": "int64", "minimum": 0, "description": "The generation that the condition is based on."},
             "reason": {
                 "type": "string", "minLength": 1, "maxLength": 1024,
                 "pattern": "^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$",
-                "description": "The reason for programs.",
+                "description": "A machine-readable reason.",
             },
-            "status": {"type": "string", "enum": ["True", "False", "Unknown"], "description": "Whether the statement holds."},
+            "status": {"type": "string", "enum": ["True", "False", "Unknown"], "description": "Status of the condition."},
             "type": {
                 "type": "string", "maxLength": 316,
                 "pattern": r"^([a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])$",
-                "description": "What is stated: Accepted or NotAccepted.",
+                "description": "Type of the condition: Accepted or NotAccepted.",
             },
         },
     })

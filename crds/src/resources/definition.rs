@@ -1,4 +1,4 @@
-//! A Kind that is served: its names, its schema, and how it is read.
+//! Describes a supported resource kind to the loader and the CRD generator.
 
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
@@ -7,26 +7,26 @@ use serde_json::{Value, json};
 use super::{Metadata, Resource};
 use crate::schema::schema_of;
 
-/// A Kind that is served: its names, its schema, and how it is read.
+/// A supported kind: its names, schema and deserializer.
 pub(crate) struct Definition {
     pub(crate) kind: &'static str,
     pub(crate) group: &'static str,
-    /// The first is the one that is stored.
+    /// The first entry is the storage version.
     pub(crate) versions: &'static [&'static str],
     pub(crate) namespaced: bool,
     pub(crate) crd: Option<Crd>,
-    /// The structural schema of the object without apiVersion, kind, metadata and status, in the version that is stored.
+    /// The structural schema of the storage version, without apiVersion, kind, metadata and status.
     schema: Value,
     read: Box<dyn Fn(Value) -> Result<Resource, serde_json::Error> + Send + Sync>,
 }
 
-/// What a CustomResourceDefinition says beside the schema.
+/// The names that a CustomResourceDefinition needs in addition to the schema.
 pub(crate) struct Crd {
     pub(crate) plural: &'static str,
     pub(crate) short_names: &'static [&'static str],
 }
 
-/// A Kind whose content is under `spec`.
+/// Defines a kind whose content is under `spec`.
 pub(crate) fn definition_of_spec<Spec: JsonSchema + DeserializeOwned + 'static>(
     kind: &'static str,
     group: &'static str,
@@ -45,7 +45,7 @@ pub(crate) fn definition_of_spec<Spec: JsonSchema + DeserializeOwned + 'static>(
     }
 }
 
-/// A Kind of the core group, whose content stands beside its metadata.
+/// Defines a core kind whose fields are at the top level, next to `metadata`.
 pub(crate) fn definition_of_content<Content: JsonSchema + DeserializeOwned + 'static>(
     kind: &'static str,
     make: fn(Content) -> Resource,
@@ -66,7 +66,7 @@ impl Definition {
         Self { crd: Some(crd), ..self }
     }
 
-    /// Of another group than the core's.
+    /// Sets an API group other than the core group.
     pub(crate) fn of_group(self, group: &'static str) -> Self {
         Self { group, ..self }
     }
@@ -75,8 +75,8 @@ impl Definition {
         Self { namespaced: false, ..self }
     }
 
-    /// The schema of one of its versions. The one difference: a policy of v1alpha1 has no room for an override of its
-    /// credential.
+    /// Returns the schema of `version`. The versions are identical, except that a v1alpha1 BackendSecurityPolicy allows
+    /// one property less, to exclude `credentialOverride`.
     pub(crate) fn schema_in(&self, version: &str) -> Value {
         let mut schema = self.schema.clone();
         if self.kind == "BackendSecurityPolicy" && version == "v1alpha1" {
@@ -85,12 +85,12 @@ impl Definition {
         schema
     }
 
-    /// Whether it is read what became of an object.
+    /// Whether the gateway reads the `status` of this kind.
     pub(crate) fn reads_status(&self) -> bool {
         self.schema["properties"].get("status").is_some()
     }
 
-    /// Reads content that passed [`check`].
+    /// Deserializes content that has passed schema validation.
     pub(crate) fn read(&self, content: Value) -> Result<Resource, serde_json::Error> {
         (self.read)(content)
     }

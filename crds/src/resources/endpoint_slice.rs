@@ -1,4 +1,4 @@
-//! EndpointSlice: some of the addresses of a Service, and whether they are ready.
+//! EndpointSlice: a subset of a Service's addresses and their readiness.
 
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -9,55 +9,55 @@ use super::definition::{Definition, definition_of_content};
 /// The label that names the Service.
 pub(crate) const SERVICE_LABEL: &str = "kubernetes.io/service-name";
 
-/// Addresses that have the same ports.
+/// A group of endpoints that share the same ports.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-preserve-unknown-fields" = true))]
 pub struct EndpointSliceContent {
-    /// The addresses.
+    /// The endpoints in this slice.
     #[serde(default)]
     pub(crate) endpoints: Vec<SliceEndpoint>,
-    /// Their ports.
+    /// The ports that every endpoint exposes.
     #[serde(default)]
     pub(crate) ports: Vec<SlicePort>,
 }
 
-/// One endpoint.
+/// An endpoint of a Service.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-preserve-unknown-fields" = true))]
 pub(crate) struct SliceEndpoint {
-    /// All lead to the same; the first is enough.
+    /// The endpoint's addresses. They are interchangeable, so only the first is used.
     #[serde(default)]
     pub(crate) addresses: Vec<String>,
-    /// How it is.
+    /// The state of the endpoint.
     #[serde(default)]
     pub(crate) conditions: EndpointConditions,
 }
 
-/// How an endpoint is.
+/// The state of an endpoint.
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-preserve-unknown-fields" = true))]
 pub(crate) struct EndpointConditions {
-    /// It takes requests; absent means that it does. One that ends is not ready.
+    /// Whether the endpoint accepts requests. Defaults to true. A terminating endpoint is not ready.
     pub(crate) ready: Option<bool>,
 }
 
-/// One port.
+/// A port of an EndpointSlice.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-preserve-unknown-fields" = true))]
 pub(crate) struct SlicePort {
-    /// As the Service calls it.
+    /// The name of the port in the Service.
     #[serde(default)]
     pub(crate) name: String,
-    /// Where the endpoints listen: the Service's target port.
+    /// The port that the endpoints listen on: the Service's target port.
     pub(crate) port: Option<u16>,
 }
 
 impl EndpointSliceContent {
-    /// The ready addresses with the port of that name.
+    /// Returns the address of each ready endpoint, with the number of the named port.
     pub(crate) fn ready(&self, port: &str) -> impl Iterator<Item = (&str, u16)> {
         let port = self.ports.iter().find(|one| one.name == port).and_then(|one| one.port);
         let ready = self.endpoints.iter().filter(|one| one.conditions.ready != Some(false));

@@ -1,4 +1,5 @@
-//! EnvoyProxy of Envoy Gateway: how Envoys are run, of which there are none here. Gateways name it, and it has to be there.
+//! EnvoyProxy (Envoy Gateway): Envoy deployment settings. Tollgate runs no Envoy, but an EnvoyProxy that a Gateway
+//! references must exist.
 
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -6,7 +7,7 @@ use serde::Deserialize;
 use super::definition::{Definition, definition_of_spec};
 use super::{ENVOY_GROUP, Resource};
 
-/// Nothing of it is read.
+/// The spec of an EnvoyProxy. All fields are ignored.
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
 #[schemars(extend("x-kubernetes-preserve-unknown-fields" = true))]
 pub struct EnvoyProxySpec {}

@@ -1,5 +1,5 @@
-//! EnvoyExtensionPolicy of Envoy Gateway: programs that look at requests on their way. None is run here, so that only what it is for
-//! counts: that is not served without it.
+//! EnvoyExtensionPolicy (Envoy Gateway): extensions that inspect requests. Tollgate does not run extensions, so it
+//! reads only the policy's targets and disables them.
 
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -8,19 +8,19 @@ use super::definition::{Definition, definition_of_spec};
 use super::reference::{PolicyTarget, TargetSelector};
 use super::{ENVOY_GROUP, Resource};
 
-/// What somebody wanted to have looked at.
+/// The targets of an EnvoyExtensionPolicy.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-preserve-unknown-fields" = true))]
-#[expect(clippy::struct_field_names, reason = "as they are written")]
+#[expect(clippy::struct_field_names, reason = "the names match the manifest fields")]
 pub struct ExtensionPolicySpec {
-    /// What it is for; in older manifests.
+    /// A single target, as used in older manifests.
     pub(crate) target_ref: Option<PolicyTarget>,
-    /// What it is for.
+    /// The resources that the policy applies to. At most 16.
     #[serde(default)]
     #[schemars(length(max = 16))]
     pub(crate) target_refs: Vec<PolicyTarget>,
-    /// What it is for, by labels.
+    /// Selects the targets by label. At most 16.
     #[serde(default)]
     #[schemars(length(max = 16))]
     pub(crate) target_selectors: Vec<TargetSelector>,

@@ -1,6 +1,6 @@
-//! Kinds of others that manifests of this field contain, and what we say of them: nothing is skipped in silence.
+//! Messages for unsupported kinds in a manifest, so that no resource is skipped silently.
 
-/// Core and other infrastructure kinds: they mean something to a cluster, nothing to a gateway.
+/// API groups of Kubernetes infrastructure kinds, which do not configure a gateway.
 const INFRASTRUCTURE_GROUPS: [&str; 8] = [
     "",
     "apps",
@@ -12,11 +12,11 @@ const INFRASTRUCTURE_GROUPS: [&str; 8] = [
     "apiextensions.k8s.io",
 ];
 
-/// What is said of a kind that is not ours.
+/// Returns the `expected` text of the problem that reports an unsupported kind.
 pub(crate) fn ignored(group: &str, kind: &str) -> String {
     if INFRASTRUCTURE_GROUPS.contains(&group) {
-        format!("a kind that a gateway serves: {kind} is infrastructure of a cluster; ignored")
+        format!("a gateway resource: {kind} is Kubernetes infrastructure and is ignored")
     } else {
-        format!("a kind that is served: kind {kind} of group {group} is not served yet; ignored")
+        format!("a supported kind: {kind} of group {group} is not supported and is ignored")
     }
 }

@@ -1,4 +1,4 @@
-//! Gateway of Gateway API: listeners.
+//! Gateway (Gateway API): a set of listeners.
 
 use std::collections::BTreeMap;
 
@@ -10,61 +10,61 @@ use super::reference::SecretReference;
 use super::text::{Group, Hostname, KindName, ObjectName, SectionName, Untyped};
 use super::{GATEWAY_GROUP, Resource};
 
-/// The doors through which clients come.
+/// A set of listeners that accept client connections.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct GatewaySpec {
     /// Name of the GatewayClass.
     pub(crate) gateway_class_name: ObjectName,
-    /// The doors.
+    /// The listeners, from 1 to 64.
     #[schemars(length(min = 1, max = 64), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     #[schemars(extend("x-kubernetes-validations" = [{
         "rule": "self.all(l, !(l.protocol in ['HTTP', 'TCP', 'UDP']) || !has(l.tls))",
-        "message": "tls is not for the protocols HTTP, TCP, UDP",
+        "message": "tls must not be set for the protocols HTTP, TCP, UDP",
     }, {
         "rule": "self.all(l, l.protocol != 'HTTPS' || !has(l.tls) || l.tls.mode == 'Terminate')",
         "message": "tls.mode must be Terminate for the protocol HTTPS",
     }, {
         "rule": "self.all(l, !(l.protocol in ['TCP', 'UDP']) || !has(l.hostname))",
-        "message": "hostname is not for the protocols TCP, UDP",
+        "message": "hostname must not be set for the protocols TCP, UDP",
     }]))]
     pub(crate) listeners: Vec<GatewayListener>,
-    /// Addresses to ask for.
+    /// Requested network addresses. Not supported: the node's settings determine the listen address.
     #[serde(default)]
     #[schemars(length(max = 16))]
     pub(crate) addresses: Vec<Untyped>,
-    /// Wishes for the machines that serve.
+    /// Settings for provisioned infrastructure. Not supported.
     pub(crate) infrastructure: Option<Untyped>,
-    /// Which ListenerSets may add listeners.
+    /// The ListenerSets that may add listeners. Not supported.
     pub(crate) allowed_listeners: Option<Untyped>,
-    /// TLS of the whole Gateway.
+    /// Gateway-wide TLS settings. Not supported.
     pub(crate) tls: Option<Untyped>,
-    /// Whether routes may attach without naming the Gateway.
+    /// If `All`, routes can attach without naming this Gateway.
     pub(crate) default_scope: Option<String>,
 }
 
-/// One door.
+/// A listener of a Gateway.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct GatewayListener {
     /// Name of the listener.
     pub(crate) name: SectionName,
-    /// The hosts it serves; all when absent.
+    /// The hostname to serve. Defaults to all hostnames.
     pub(crate) hostname: Option<Hostname>,
-    /// The port.
+    /// The TCP port to listen on.
     #[schemars(range(min = 1, max = 65535))]
     pub(crate) port: u16,
-    /// What it speaks: HTTP or HTTPS here.
+    /// The protocol. Only HTTP and HTTPS are supported.
     #[schemars(length(min = 1, max = 255))]
     pub(crate) protocol: String,
-    /// TLS of the listener.
+    /// TLS settings of the listener.
     pub(crate) tls: Option<ListenerTls>,
-    /// Which routes may attach.
+    /// The routes that may attach to the listener.
     #[serde(default)]
     pub(crate) allowed_routes: AllowedRoutes,
 }
 
-/// TLS of a listener.
+/// TLS settings of a listener.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 #[schemars(extend("x-kubernetes-validations" = [{
@@ -72,67 +72,67 @@ pub(crate) struct GatewayListener {
     "message": "certificateRefs or options are required when mode is Terminate",
 }]))]
 pub(crate) struct ListenerTls {
-    /// Where TLS ends.
+    /// The TLS mode. Only Terminate, the default, is supported.
     #[serde(default)]
     pub(crate) mode: TlsMode,
-    /// Secrets of type kubernetes.io/tls.
+    /// Secrets of type kubernetes.io/tls that hold the server certificates. At most 64.
     #[serde(default)]
     #[schemars(length(max = 64))]
     pub(crate) certificate_refs: Vec<SecretReference>,
-    /// Settings of single implementations.
+    /// Implementation-specific options. None are supported.
     #[serde(default)]
     #[schemars(extend("maxProperties" = 16))]
     pub(crate) options: BTreeMap<String, String>,
-    /// How clients prove themselves.
+    /// Client certificate validation (mTLS). Not supported: a listener that sets it is disabled.
     pub(crate) frontend_validation: Option<Untyped>,
 }
 
-/// Where TLS ends.
+/// Where TLS is terminated.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, serde::Serialize, JsonSchema)]
 pub(crate) enum TlsMode {
-    /// Here.
+    /// At the gateway.
     #[default]
     Terminate,
-    /// Behind us.
+    /// At the backend.
     Passthrough,
 }
 
-/// Which routes may attach to a listener.
+/// The routes that may attach to a listener.
 #[derive(Clone, Debug, Default, Deserialize, serde::Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct AllowedRoutes {
-    /// From which namespaces.
+    /// The namespaces from which routes may attach. Defaults to the Gateway's namespace.
     #[serde(default)]
     pub(crate) namespaces: RouteNamespaces,
-    /// Of which kinds.
+    /// The route kinds that may attach. At most 8.
     #[serde(default)]
     #[schemars(length(max = 8))]
     pub(crate) kinds: Vec<RouteKind>,
 }
 
-/// From which namespaces routes may attach.
+/// The namespaces from which routes may attach.
 #[derive(Clone, Debug, Default, Deserialize, serde::Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct RouteNamespaces {
-    /// Which namespaces.
+    /// How the namespaces are selected. Defaults to Same.
     #[serde(default)]
     pub(crate) from: FromNamespaces,
-    /// Labels of the namespaces, for Selector.
+    /// A label selector for namespaces, used when `from` is Selector.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) selector: Option<serde_json::Map<String, serde_json::Value>>,
 }
 
-/// Which namespaces.
+/// How the allowed namespaces are selected.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, serde::Serialize, JsonSchema)]
 pub(crate) enum FromNamespaces {
-    /// The Gateway's own.
+    /// The Gateway's namespace.
     #[default]
     Same,
-    /// Every one.
+    /// All namespaces.
     All,
-    /// Those with certain labels.
+    /// The namespaces that match the label selector.
     Selector,
-    /// No route attaches.
+    /// No namespace: routes cannot attach.
     None,
 }
 

@@ -1,4 +1,5 @@
-//! GatewayClass of Gateway API. From files every class is ours; in Kubernetes the watcher looks at the controller.
+//! GatewayClass (Gateway API). Every class loaded from a file is accepted. In Kubernetes, the watcher filters classes
+//! by controller name.
 
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -7,33 +8,33 @@ use super::definition::{Definition, definition_of_spec};
 use super::text::{Group, KindName, Namespace, ObjectName};
 use super::{GATEWAY_GROUP, Resource};
 
-/// Who looks after Gateways of this class.
+/// Names the controller that manages Gateways of this class.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct GatewayClassSpec {
-    /// Name of the controller, a domain and a path.
+    /// Name of the controller, as `domain/path`.
     #[schemars(
         length(min = 1, max = 253),
         regex(
             pattern = r"^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*\/[A-Za-z0-9\/\-._~%!$&'()*+,;=:]+$"
         )
     )]
-    #[expect(dead_code, reason = "every controller is taken as ours")]
+    #[expect(dead_code, reason = "any controller name is accepted")]
     pub(crate) controller_name: String,
-    /// Settings for the controller.
+    /// A reference to controller parameters. Not supported.
     pub(crate) parameters_ref: Option<ParametersReference>,
-    /// Words for people.
+    /// A human-readable description. At most 64 characters.
     #[schemars(length(max = 64))]
-    #[expect(dead_code, reason = "for people")]
+    #[expect(dead_code, reason = "informational only")]
     pub(crate) description: Option<String>,
 }
 
-/// Settings for a controller.
+/// A reference to controller parameters.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 #[expect(
     dead_code,
-    reason = "typed so that unknown fields are refused; the reference as a whole is reported"
+    reason = "typed to reject unknown fields; the parent field is reported as unsupported"
 )]
 pub(crate) struct ParametersReference {
     /// Group of the object.

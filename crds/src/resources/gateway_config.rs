@@ -1,4 +1,4 @@
-//! GatewayConfig: what holds for every route of a Gateway. A Gateway names it by an annotation.
+//! GatewayConfig: settings for all routes of a Gateway. A Gateway references it with an annotation.
 
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -8,50 +8,51 @@ use super::llm_request_cost::LlmRequestCost;
 use super::text::Untyped;
 use super::{AI_GROUP, Resource};
 
-/// Settings of a Gateway.
+/// Settings that apply to all routes of a Gateway.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct GatewayConfigSpec {
-    /// Settings of a sidecar process, which this gateway does not have.
+    /// Settings for Envoy AI Gateway's external processor sidecar. Not supported: Tollgate has no sidecar.
     pub(crate) ext_proc: Option<ExtProc>,
-    /// What finished requests are charged, on every route that does not say otherwise for the same key.
+    /// The costs to calculate for each completed request, on all routes. A route can override an entry by using the
+    /// same key.
     #[serde(default, rename = "globalLLMRequestCosts")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["metadataKey"]))]
     pub(crate) global_llm_request_costs: Vec<LlmRequestCost>,
-    /// The proxy that all upstream traffic takes.
+    /// An HTTP CONNECT proxy for all upstream traffic.
     pub(crate) forward_proxy: Option<ForwardProxy>,
 }
 
-/// Settings of a sidecar process.
+/// Settings for the external processor sidecar. Not supported.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct ExtProc {
-    /// Its container.
+    /// The sidecar's container settings. Not supported.
     pub(crate) kubernetes: Option<ExtProcContainer>,
-    /// Metadata namespaces that are handed to it.
+    /// The metadata namespaces to forward to the sidecar. Not supported.
     #[serde(default)]
     #[schemars(length(max = 32))]
     pub(crate) metadata_forwarding_namespaces: Vec<String>,
 }
 
-/// The container of a sidecar process.
+/// The container settings of the sidecar.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 #[expect(
     dead_code,
-    reason = "typed so that unknown fields are refused; the container as a whole is reported"
+    reason = "typed to reject unknown fields; the parent field is reported as unsupported"
 )]
 pub(crate) struct ExtProcContainer {
     /// Environment variables.
     #[serde(default)]
     pub(crate) env: Vec<Untyped>,
-    /// Wishes for CPU and memory.
+    /// CPU and memory requests and limits.
     pub(crate) resources: Option<Untyped>,
-    /// Rights of the process.
+    /// The container's security context.
     pub(crate) security_context: Option<Untyped>,
-    /// Image to run.
+    /// The container image.
     pub(crate) image: Option<String>,
-    /// Image to run, without its tag.
+    /// The container image, without a tag.
     pub(crate) image_repository: Option<String>,
     /// Volumes to mount.
     #[serde(default)]
@@ -62,7 +63,7 @@ pub(crate) struct ExtProcContainer {
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct ForwardProxy {
-    /// Its address, host:port.
+    /// The proxy's address, as host:port.
     #[schemars(
         length(min = 3, max = 261),
         regex(pattern = r"^(\[[0-9a-fA-F:.]+\]|[A-Za-z0-9._-]+):[0-9]{1,5}$")

@@ -1,4 +1,4 @@
-//! HTTPRoute of Gateway API: requests that are passed on as they are.
+//! HTTPRoute (Gateway API): proxies HTTP requests without translating them.
 
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -11,67 +11,68 @@ use super::text::{
 };
 use super::{GATEWAY_GROUP, Resource};
 
-/// Which requests go where.
+/// Routes HTTP requests to backends.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct HttpRouteSpec {
-    /// Where it attaches.
+    /// The Gateways that the route attaches to. At most 32.
     #[serde(default)]
     #[schemars(length(max = 32))]
     pub(crate) parent_refs: Vec<ParentReference>,
-    /// Wishes for Gateways that take routes which name none.
+    /// Attaches the route to default Gateways, without naming them.
     pub(crate) use_default_gateways: Option<Untyped>,
-    /// The hosts that it serves; those of its listeners when empty.
+    /// The hostnames that the route serves. If empty, the route serves all hostnames of its listeners. At most 16.
     #[serde(default)]
     #[schemars(length(max = 16))]
     pub(crate) hostnames: Vec<Hostname>,
-    /// The rules.
+    /// The routing rules. At most 16.
     #[serde(default)]
     #[schemars(length(max = 16))]
     pub(crate) rules: Vec<HttpRouteRule>,
 }
 
-/// One rule.
+/// A routing rule.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct HttpRouteRule {
-    /// Its name, for policies.
+    /// Name of the rule, used by policies.
     pub(crate) name: Option<SectionName>,
-    /// What it answers for: any one of these, or everything when empty.
+    /// The rule applies to a request that satisfies any of these matches. If empty, it applies to all requests. At most
+    /// 64.
     #[serde(default)]
     #[schemars(length(max = 64))]
     pub(crate) matches: Vec<HttpRouteMatch>,
-    /// What is changed on the way.
+    /// Filters that modify matching requests and their responses. At most 16.
     #[serde(default)]
     #[schemars(length(max = 16))]
     pub(crate) filters: Vec<HttpRouteFilter>,
-    /// Where requests go.
+    /// The backends for matching requests. At most 16.
     #[serde(default)]
     #[schemars(length(max = 16))]
     pub(crate) backend_refs: Vec<HttpBackendRef>,
-    /// Bounds on time.
+    /// Timeouts for matching requests.
     pub(crate) timeouts: Option<Timeouts>,
-    /// When requests are sent again.
+    /// Retry settings. Not supported: each request is sent once.
     pub(crate) retry: Option<Untyped>,
-    /// How requests of one client stay together.
+    /// Session persistence settings. Not supported.
     pub(crate) session_persistence: Option<Untyped>,
 }
 
-/// One conjunction of conditions.
+/// A set of conditions that must all match.
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct HttpRouteMatch {
-    /// The path; every one when absent.
+    /// A condition on the path. Defaults to all paths.
     pub(crate) path: Option<PathMatchText>,
-    /// Conditions on headers; all must hold.
+    /// Header conditions, which must all match. At most 16.
     #[serde(default)]
     #[schemars(length(max = 16))]
     pub(crate) headers: Vec<HttpHeaderMatch>,
-    /// Conditions on parameters of the query; all must hold.
+    /// Query parameter conditions, which must all match. At most 16.
     #[serde(default)]
     #[schemars(length(max = 16))]
     pub(crate) query_params: Vec<QueryMatchText>,
-    /// The method; every one when absent.
+    /// The HTTP method. Defaults to all methods.
     pub(crate) method: Option<String>,
 }
 
@@ -79,10 +80,10 @@ pub(crate) struct HttpRouteMatch {
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct PathMatchText {
-    /// How it is compared.
+    /// How the path is compared. Defaults to PathPrefix.
     #[serde(default, rename = "type")]
     pub(crate) match_type: PathMatchType,
-    /// The path, or its beginning.
+    /// The path, prefix or regular expression. Defaults to `/`.
     #[serde(default = "root")]
     #[schemars(length(max = 1024))]
     pub(crate) value: String,
@@ -91,55 +92,55 @@ pub(crate) struct PathMatchText {
 /// How a path is compared.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, serde::Serialize, JsonSchema)]
 pub(crate) enum PathMatchType {
-    /// The same.
+    /// The path equals the value.
     Exact,
-    /// It begins so, element by element.
+    /// The path starts with the value, compared by complete segments.
     #[default]
     PathPrefix,
-    /// The whole path fits the pattern.
+    /// The regular expression matches the entire path.
     RegularExpression,
 }
 
-/// A condition on a parameter of the query.
+/// A condition on a query parameter.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct QueryMatchText {
-    /// How the value is compared.
+    /// How the value is compared. Defaults to Exact.
     #[serde(default, rename = "type")]
     pub(crate) match_type: HeaderMatchType,
     /// Name of the parameter.
     pub(crate) name: HeaderName,
-    /// The value, or the pattern that the whole value must fit.
+    /// The exact value, or a regular expression that must match the entire value.
     #[schemars(length(min = 1, max = 1024))]
     pub(crate) value: String,
 }
 
-/// Something that is changed on the way. What it is, its field says.
+/// A filter that modifies a request or its response.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct HttpRouteFilter {
-    /// Which field it is.
+    /// The filter type, which selects the field that configures the filter.
     #[serde(rename = "type")]
     pub(crate) filter_type: String,
-    /// Changes to the request's headers.
+    /// Changes to the request headers.
     pub(crate) request_header_modifier: Option<HeaderModifier>,
-    /// Changes to the answer's headers.
+    /// Changes to the response headers.
     pub(crate) response_header_modifier: Option<HeaderModifier>,
-    /// Changes to where the request goes.
+    /// Rewrites the request's host or path.
     pub(crate) url_rewrite: Option<UrlRewrite>,
-    /// An answer that sends the client elsewhere.
+    /// Responds with a redirect.
     pub(crate) request_redirect: Option<RequestRedirect>,
-    /// A second backend that gets everything, too.
-    #[expect(dead_code, reason = "its type says that it is there, and that is told")]
+    /// Mirrors requests to a second backend. Not supported.
+    #[expect(dead_code, reason = "the filter is reported as unsupported by its type")]
     pub(crate) request_mirror: Option<Untyped>,
-    /// What browsers may do.
-    #[expect(dead_code, reason = "its type says that it is there, and that is told")]
+    /// CORS settings. Not supported as a filter.
+    #[expect(dead_code, reason = "the filter is reported as unsupported by its type")]
     pub(crate) cors: Option<Untyped>,
-    /// Somebody who is asked first.
-    #[expect(dead_code, reason = "its type says that it is there, and that is told")]
+    /// External authorization. Not supported.
+    #[expect(dead_code, reason = "the filter is reported as unsupported by its type")]
     pub(crate) external_auth: Option<Untyped>,
-    /// A filter of a single implementation.
-    #[expect(dead_code, reason = "its type says that it is there, and that is told")]
+    /// An implementation-specific filter. Not supported.
+    #[expect(dead_code, reason = "the filter is reported as unsupported by its type")]
     pub(crate) extension_ref: Option<Untyped>,
 }
 
@@ -147,95 +148,95 @@ pub(crate) struct HttpRouteFilter {
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct HeaderModifier {
-    /// Written over what is there.
+    /// Headers to set, replacing existing values. At most 16.
     #[serde(default)]
     #[schemars(length(max = 16))]
     pub(crate) set: Vec<HeaderText>,
-    /// Written beside what is there.
+    /// Headers to append to existing values. At most 16.
     #[serde(default)]
     #[schemars(length(max = 16))]
     pub(crate) add: Vec<HeaderText>,
-    /// Taken away.
+    /// Names of headers to remove. At most 16.
     #[serde(default)]
     #[schemars(length(max = 16))]
     pub(crate) remove: Vec<String>,
 }
 
-/// A header.
+/// A header name and value.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct HeaderText {
-    /// Its name.
+    /// Name of the header.
     pub(crate) name: HeaderName,
-    /// Its value.
+    /// Value of the header.
     #[schemars(length(min = 1, max = 4096))]
     pub(crate) value: String,
 }
 
-/// Changes to where a request goes.
+/// Rewrites a request's host or path.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct UrlRewrite {
-    /// The host that the backend is told.
+    /// The Host header to send to the backend.
     pub(crate) hostname: Option<PreciseHostname>,
-    /// Another path.
+    /// How to rewrite the path.
     pub(crate) path: Option<PathModifier>,
 }
 
-/// Another path: one of both.
+/// Replaces the full path or its matched prefix.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct PathModifier {
-    /// Which of both.
+    /// ReplaceFullPath or ReplacePrefixMatch.
     #[serde(rename = "type")]
-    #[expect(dead_code, reason = "the field that is there says it")]
+    #[expect(dead_code, reason = "implied by the field that is set")]
     pub(crate) modifier_type: String,
-    /// Instead of the whole path.
+    /// The replacement for the full path.
     pub(crate) replace_full_path: Option<String>,
-    /// Instead of the prefix that the rule matched.
+    /// The replacement for the prefix that the rule matched.
     pub(crate) replace_prefix_match: Option<String>,
 }
 
-/// An answer that sends the client elsewhere.
+/// A redirect response.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct RequestRedirect {
-    /// `http` or `https`.
+    /// The scheme of the redirect URL: `http` or `https`.
     pub(crate) scheme: Option<String>,
-    /// Another host.
+    /// The hostname of the redirect URL.
     pub(crate) hostname: Option<PreciseHostname>,
-    /// Another path.
+    /// The path of the redirect URL.
     pub(crate) path: Option<PathModifier>,
-    /// Another port.
+    /// The port of the redirect URL.
     #[schemars(range(min = 1, max = 65535))]
     pub(crate) port: Option<u16>,
-    /// 302 when absent.
+    /// The status code, from 301 to 308. Defaults to 302.
     #[schemars(range(min = 301, max = 308))]
     pub(crate) status_code: Option<u16>,
 }
 
-/// Where requests go.
+/// A reference to a backend of a rule.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct HttpBackendRef {
-    /// Group of the object; the core's when absent.
+    /// Group of the backend. Defaults to the core group.
     #[serde(default = "super::reference::core_group")]
     pub(crate) group: Group,
-    /// Kind of the object; `Service` when absent.
+    /// Kind of the backend. Defaults to `Service`.
     #[serde(default = "service")]
     pub(crate) kind: KindName,
-    /// Its name.
+    /// Name of the backend.
     pub(crate) name: ObjectName,
-    /// Its namespace; the route's own when absent. Another one needs a ReferenceGrant there.
+    /// Namespace of the backend. Defaults to the route's namespace. Another namespace must have a ReferenceGrant.
     pub(crate) namespace: Option<Namespace>,
-    /// The port of a Service.
+    /// The port, if the backend is a Service.
     #[schemars(range(min = 1, max = 65535))]
     pub(crate) port: Option<u16>,
-    /// Share of the requests.
+    /// Relative share of requests, from 0 to 1000000. Defaults to 1.
     #[serde(default = "one")]
     #[schemars(range(min = 0, max = 1_000_000))]
     pub(crate) weight: u32,
-    /// What is changed for this backend.
+    /// Filters for this backend only. Only header changes are supported.
     #[serde(default)]
     #[schemars(length(max = 16))]
     pub(crate) filters: Vec<HttpRouteFilter>,

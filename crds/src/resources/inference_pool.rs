@@ -1,4 +1,4 @@
-//! InferencePool of the inference extension: pods that serve the same model, and who picks one of them for a request.
+//! InferencePool (Gateway API Inference Extension): pods that serve the same model, and their endpoint picker.
 
 use std::collections::BTreeMap;
 
@@ -9,29 +9,29 @@ use super::definition::{Definition, definition_of_spec};
 use super::text::{Group, KindName, ObjectName};
 use super::{POOL_GROUP, Resource};
 
-/// Some pods, and how they are called.
+/// A pool of model server pods.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct InferencePoolSpec {
-    /// Which pods of its namespace.
+    /// Selects the pods, in the pool's namespace.
     pub(crate) selector: PodSelector,
-    /// Where they listen; each port of a pod is an endpoint of its own.
+    /// The ports that the pods listen on, from 1 to 8. Each port of a pod is a separate endpoint.
     #[schemars(length(min = 1, max = 8), extend("x-kubernetes-validations" = [{
         "rule": "self.all(one, self.exists_one(other, other.number == one.number))",
         "message": "port numbers must be unique",
     }]))]
     pub(crate) target_ports: Vec<PortNumber>,
-    /// What they speak: `http` or `kubernetes.io/h2c`.
+    /// The pods' protocol: `http` or `kubernetes.io/h2c`.
     pub(crate) app_protocol: Option<String>,
-    /// Who picks one of them; the gateway itself when absent.
+    /// The endpoint picker that selects a pod for each request. If not set, the gateway selects the pod.
     pub(crate) endpoint_picker_ref: Option<EndpointPickerRef>,
 }
 
-/// Labels that pods have.
+/// A label selector for pods.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct PodSelector {
-    /// All of them.
+    /// Labels that a pod must all have. From 1 to 64.
     #[schemars(extend("minProperties" = 1, "maxProperties" = 64))]
     pub(crate) match_labels: BTreeMap<String, String>,
 }
@@ -40,12 +40,12 @@ pub(crate) struct PodSelector {
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct PortNumber {
-    /// Its number.
+    /// The port number.
     #[schemars(range(min = 1, max = 65535))]
     pub(crate) number: u16,
 }
 
-/// An endpoint picker.
+/// A reference to an endpoint picker.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 #[schemars(extend("x-kubernetes-validations" = [{
@@ -53,28 +53,28 @@ pub(crate) struct PortNumber {
     "message": "port is required when kind is Service",
 }]))]
 pub(crate) struct EndpointPickerRef {
-    /// Group of the object; the core's when absent.
+    /// Group of the picker. Defaults to the core group.
     #[serde(default = "super::reference::core_group")]
     pub(crate) group: Group,
-    /// Kind of the object; `Service` when absent.
+    /// Kind of the picker. Defaults to `Service`.
     #[serde(default = "service")]
     pub(crate) kind: KindName,
-    /// Its name, in the pool's namespace.
+    /// Name of the picker, in the pool's namespace.
     pub(crate) name: ObjectName,
-    /// Its port.
+    /// The picker's port. Required for a Service.
     pub(crate) port: Option<PortNumber>,
-    /// What happens while it does not answer.
+    /// The behavior when the picker does not respond. Defaults to FailClose.
     #[serde(default)]
     pub(crate) failure_mode: FailureMode,
 }
 
-/// What happens while an endpoint picker does not answer.
+/// The behavior when an endpoint picker does not respond.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, serde::Serialize, JsonSchema)]
 pub(crate) enum FailureMode {
     /// Requests are refused.
     #[default]
     FailClose,
-    /// The gateway picks.
+    /// The gateway selects the endpoint itself.
     FailOpen,
 }
 

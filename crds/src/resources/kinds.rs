@@ -1,29 +1,29 @@
-//! The names of what is served, for those who ask others for it.
+//! The names of the supported kinds, for code that watches or fetches resources.
 
 use std::sync::LazyLock;
 
 use super::definitions;
 
-/// A Kind that is served.
+/// A supported resource kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Kind {
-    /// Empty for the core's.
+    /// The API group; empty for the core group.
     pub group: &'static str,
-    /// As `AIGatewayRoute`. No two kinds that are served have the same name.
+    /// The name, such as `AIGatewayRoute`. Unique among the supported kinds.
     pub kind: &'static str,
-    /// Those that can be read; the one that is stored comes first.
+    /// The supported versions, with the storage version first.
     pub versions: &'static [&'static str],
 }
 
 impl Kind {
-    /// The `apiVersion` in which it is stored.
+    /// Returns the `apiVersion` of the storage version.
     pub(crate) fn api_version(&self) -> String {
         let slash = if self.group.is_empty() { "" } else { "/" };
         format!("{}{slash}{}", self.group, self.versions[0])
     }
 }
 
-/// Every Kind that is served.
+/// Returns all supported kinds.
 pub fn kinds() -> &'static [Kind] {
     static KINDS: LazyLock<Vec<Kind>> = LazyLock::new(|| {
         let all = definitions().into_iter();

@@ -61,16 +61,16 @@ fn routes() {
         (json!({"rules": []}), "", "and may be none"),
         (parents(16),    "", "16 parents"),
         (parents(17),    "spec.parentRefs: at most 16 entries", "17 parents"),
-        (json!({"rules": [], "parentRefs": [{"name": "s", "kind": "Service"}]}), "only Gateway is a parent", "another parent"),
+        (json!({"rules": [], "parentRefs": [{"name": "s", "kind": "Service"}]}), "the kind of a parent must be Gateway", "another parent"),
         (hosts(16),      "", "16 hosts"),
         (hosts(17),      "spec.hostnames: at most 16 entries", "17 hosts"),
         (host("*.a.com"), "", "a wildcard"),
-        (host("a.*.com"), "spec.hostnames[0]: a text that fits", "a wildcard inside"),
-        (host("A.com"),  "spec.hostnames[0]: a text that fits", "upper case"),
+        (host("a.*.com"), "spec.hostnames[0]: a string matching", "a wildcard inside"),
+        (host("A.com"),  "spec.hostnames[0]: a string matching", "upper case"),
         (rules(15),      "", "15 rules"),
         (rules(16),      "spec.rules: at most 15 entries", "16 rules"),
         (json!({"rules": [{"name": "a"}, {"name": "b"}, {}, {}]}), "", "names that differ, and none"),
-        (json!({"rules": [{"name": "a"}, {"name": "a"}]}), "names of rules must differ", "a name twice"),
+        (json!({"rules": [{"name": "a"}, {"name": "a"}]}), "rule names must be unique", "a name twice"),
         (rule(&json!({"name": "route-not-found"})), "this rule to be met: the name must not be route-not-found", "their own rule's name"),
         (costs(36),      "", "36 costs"),
         (costs(37),      "spec.llmRequestCosts: at most 36 entries", "37 costs"),
@@ -83,28 +83,28 @@ fn routes() {
         (matches(129),   "matches: at most 128 entries", "129 matches"),
         (headers(16),    "", "16 headers"),
         (headers(17),    "headers: at most 16 entries", "17 headers"),
-        (rule(&json!({"matches": [{"headers": [{"name": "a", "value": "1"}, {"name": "a", "value": "2"}]}]})), "entries that differ in name", "a header twice"),
+        (rule(&json!({"matches": [{"headers": [{"name": "a", "value": "1"}, {"name": "a", "value": "2"}]}]})), "entries with unique name", "a header twice"),
         (rule(&json!({"matches": [{"headers": [{"name": "a", "value": "1", "type": "Prefix"}]}]})), "one of Exact, RegularExpression", "no such comparison"),
-        (rule(&json!({"matches": [{"headers": [{"name": "a b", "value": "1"}]}]})), "a text that fits", "no header's name"),
+        (rule(&json!({"matches": [{"headers": [{"name": "a b", "value": "1"}]}]})), "a string matching", "no header's name"),
         (rule(&json!({"matches": [{"headers": [{"name": "a", "value": ""}]}]})), "from 1 to 4096 characters", "an empty value"),
-        (rule(&json!({"matches": [{"path": {"value": "/"}}]})), "matches[0].path: no such field", "headers only"),
+        (rule(&json!({"matches": [{"path": {"value": "/"}}]})), "matches[0].path: a known field name", "headers only"),
         (rule(&json!({"backendRefs": [pool]})), "", "a pool"),
         (rule(&json!({"backendRefs": [pool, pool]})), "at most one InferencePool", "two pools"),
-        (rule(&json!({"backendRefs": [pool, {"name": "a"}]})), "can't be mixed", "a pool and a backend"),
-        (reference(&json!({"name": "a", "kind": "InferencePool"})), "group and kind go together", "a kind alone"),
-        (reference(&json!({"name": "a", "kind": "Service", "group": ""})), "only InferencePool", "another kind"),
+        (rule(&json!({"backendRefs": [pool, {"name": "a"}]})), "cannot be mixed", "a pool and a backend"),
+        (reference(&json!({"name": "a", "kind": "InferencePool"})), "group and kind must be set together", "a kind alone"),
+        (reference(&json!({"name": "a", "kind": "Service", "group": ""})), "can only refer to an InferencePool", "another kind"),
         (reference(&json!({"name": ""})), "name: from 1 to 253 characters", "no name"),
-        (reference(&json!({"name": "a", "weight": -1})), "weight: a whole number", "a negative weight"),
-        (reference(&json!({"name": "a", "weight": 1.5})), "weight: a whole number", "half a weight"),
+        (reference(&json!({"name": "a", "weight": -1})), "weight: an integer", "a negative weight"),
+        (reference(&json!({"name": "a", "weight": 1.5})), "weight: an integer", "half a weight"),
         (reference(&json!({"name": "a", "weight": 0, "priority": 4_294_967_295_u32})), "", "the bounds"),
-        (reference(&json!({"name": "a", "priority": 4_294_967_296_u64})), "priority: a whole number", "33 bits"),
+        (reference(&json!({"name": "a", "priority": 4_294_967_296_u64})), "priority: an integer", "33 bits"),
         (timeout("1h30m10s5ms"), "", "four parts"),
-        (timeout("1h1h1h1h1h"), "a text that fits", "five parts"),
-        (timeout("1.5s"), "a text that fits", "a fraction"),
-        (timeout("100000s"), "a text that fits", "six digits"),
-        (rule(&json!({"streamIdleTimeout": 5})), "a text", "a number is no duration"),
+        (timeout("1h1h1h1h1h"), "a string matching", "five parts"),
+        (timeout("1.5s"), "a string matching", "a fraction"),
+        (timeout("100000s"), "a string matching", "six digits"),
+        (rule(&json!({"streamIdleTimeout": 5})), "a string", "a number is no duration"),
         (rule(&json!({"modelsCreatedAt": "2025-01-01T00:00:00Z", "modelsOwnedBy": "me", "excludeFromModelsEndpoint": true})), "", "listing"),
-        (rule(&json!({"modelsCreatedAt": "yesterday"})), "a moment such as", "no moment"),
+        (rule(&json!({"modelsCreatedAt": "yesterday"})), "an RFC 3339 timestamp such as", "no moment"),
     ]);
 }
 
@@ -137,12 +137,12 @@ fn mutations_and_backends() {
         ),
         (
             with("backendRef", json!({"name": "s", "port": 0})),
-            "port: a whole number from 1 to 65535",
+            "port: an integer from 1 to 65535",
             "no port",
         ),
         (
             with("backendRef", json!({"name": "s", "port": "80"})),
-            "port: a whole number from 1 to 65535",
+            "port: an integer from 1 to 65535",
             "a text",
         ),
         (filters(16, 64), "", "the bounds of filters"),
@@ -155,18 +155,18 @@ fn mutations_and_backends() {
         ),
         (
             with("headerMutation", json!({"set": [header(1), header(1)]})),
-            "entries that differ in name",
+            "entries with unique name",
             "a header twice",
         ),
         (
             with("bodyMutation", json!({"set": [field(1), field(1)]})),
-            "entries that differ in path",
+            "entries with unique path",
             "a field twice",
         ),
-        (with("headerMutation", json!({"remove": ["a", "a"]})), "entries that differ", "a name twice"),
+        (with("headerMutation", json!({"remove": ["a", "a"]})), "unique entries", "a name twice"),
         (
             with("bodyMutation", json!({"set": [{"path": "a", "value": 1}]})),
-            "value: a text",
+            "value: a string",
             "a literal is written as text",
         ),
     ];
@@ -199,7 +199,7 @@ fn security_policies() {
     ];
     let mut rows = Vec::new();
     for (policy_type, field, value) in &types {
-        let want = format!("the type {policy_type} comes with {field} and no other credential");
+        let want = format!("type {policy_type} requires {field} and no other credential");
         let mut spec = json!({"type": policy_type});
         spec[*field] = value.clone();
         rows.push((spec.clone(), String::new(), "its own field"));
@@ -246,7 +246,7 @@ fn security_policies() {
         (of_type("AzureCredentials", "azureCredentials", json!({"clientID": "c", "tenantID": "t", "clientSecretRef": {"name": "s"}, "oidcExchangeToken": oidc})), "exactly one of clientSecretRef", "both"),
         (of_type("AzureCredentials", "azureCredentials", json!({"tenantID": "t", "clientSecretRef": {"name": "s"}})), "clientID: a value", "no client"),
         (of_type("GCPCredentials", "gcpCredentials", json!({"projectName": "p", "region": "r", "workloadIdentityFederationConfig": federation})), "", "federation"),
-        (of_type("GCPCredentials", "gcpCredentials", json!({"projectName": "p", "region": "r", "credentialsFile": {"secretRef": {"name": "s"}}, "workloadIdentityFederationConfig": federation})), "exclude each other", "both"),
+        (of_type("GCPCredentials", "gcpCredentials", json!({"projectName": "p", "region": "r", "credentialsFile": {"secretRef": {"name": "s"}}, "workloadIdentityFederationConfig": federation})), "are mutually exclusive", "both"),
         (of_type("GCPCredentials", "gcpCredentials", json!({"region": "r"})), "projectName: a value", "no project"),
     ];
     check(
@@ -263,12 +263,12 @@ fn gateways_and_their_configuration() {
     #[rustfmt::skip]
     check("GatewayConfig", vec![
         (json!({}), "", "nothing is required"),
-        (json!({"globalLLMRequestCosts": [cost, cost]}), "entries that differ in metadataKey", "a key twice"),
+        (json!({"globalLLMRequestCosts": [cost, cost]}), "entries with unique metadataKey", "a key twice"),
         (json!({"forwardProxy": {}}), "address: a value", "no address"),
         (json!({"forwardProxy": {"address": "proxy:3128"}}), "", "an address"),
-        (json!({"forwardProxy": {"address": "http://proxy"}}), "a text that fits", "a URL"),
+        (json!({"forwardProxy": {"address": "http://proxy"}}), "a string matching", "a URL"),
         (json!({"extProc": {"kubernetes": {"env": [{"name": "A"}], "image": "i", "volumeMounts": []}}}), "", "a container"),
-        (json!({"extProc": {"kubernetes": {"args": []}}}), "args: no such field", "more than a container has"),
+        (json!({"extProc": {"kubernetes": {"args": []}}}), "args: a known field name", "more than a container has"),
         (namespaces(32), "", "32 namespaces"),
         (namespaces(33), "at most 32 entries", "33 namespaces"),
     ]);
@@ -282,19 +282,19 @@ fn gateways_and_their_configuration() {
     check("Gateway", vec![
         (listener(json!({})), "", "the least"),
         (json!({"gatewayClassName": "c", "listeners": []}), "from 1 to 64 entries", "no listener"),
-        (two, "entries that differ in name", "a name twice"),
-        (listener(json!({"port": 65536})), "port: a whole number from 1 to 65535", "17 bits"),
-        (listener(json!({"tls": {"certificateRefs": [{"name": "s"}]}})), "tls is not for the protocols", "TLS in the clear"),
+        (two, "entries with unique name", "a name twice"),
+        (listener(json!({"port": 65536})), "port: an integer from 1 to 65535", "17 bits"),
+        (listener(json!({"tls": {"certificateRefs": [{"name": "s"}]}})), "tls must not be set for the protocols", "TLS in the clear"),
         (listener(json!({"protocol": "HTTPS", "tls": {}})), "certificateRefs or options are required", "no certificate"),
         (listener(json!({"protocol": "HTTPS", "tls": {"mode": "Passthrough"}})), "tls.mode must be Terminate", "HTTPS passed on"),
-        (listener(json!({"protocol": "TCP", "hostname": "a.com"})), "hostname is not for", "a host without HTTP"),
+        (listener(json!({"protocol": "TCP", "hostname": "a.com"})), "hostname must not be set for", "a host without HTTP"),
         (listener(json!({"allowedRoutes": {"namespaces": {"from": "Some"}}})), "one of Same, All, Selector, None", "no such choice"),
     ]);
     check(
         "GatewayClass",
         vec![
             (json!({"controllerName": "a.io/b"}), "", "a domain and a path"),
-            (json!({"controllerName": "a"}), "a text that fits", "no path"),
+            (json!({"controllerName": "a"}), "a string matching", "no path"),
         ],
     );
 }
@@ -312,8 +312,8 @@ fn where_upstreams_are() {
         (json!({"endpoints": []}), "from 1 to 64 entries", "no endpoint"),
         (json!({"endpoints": times(65, |_| name.clone())}), "from 1 to 64 entries", "65 endpoints"),
         (json!({"endpoints": [{"unix": {"path": "x".repeat(108)}}]}), "from 1 to 107 characters", "too long for the system"),
-        (json!({"type": "DynamicResolver", "endpoints": [name]}), "has no endpoints", "resolved and listed"),
-        (json!({"endpoints": [name], "tls": {"insecureSkipVerify": true, "wellKnownCACertificates": "System"}}), "excludes authorities", "checked and not"),
+        (json!({"type": "DynamicResolver", "endpoints": [name]}), "endpoints must not be set", "resolved and listed"),
+        (json!({"endpoints": [name], "tls": {"insecureSkipVerify": true, "wellKnownCACertificates": "System"}}), "cannot be combined with CA certificates", "checked and not"),
     ]);
     let policy = |validation: Value| json!({"targetRefs": [{"group": "g.io", "kind": "Backend", "name": "b"}], "validation": validation});
     #[rustfmt::skip]
@@ -323,7 +323,7 @@ fn where_upstreams_are() {
         (policy(json!({"hostname": "a.com", "wellKnownCACertificates": "System", "caCertificateRefs": [{"group": "", "kind": "ConfigMap", "name": "c"}]})), "must have exactly one of", "both"),
         (policy(json!({"wellKnownCACertificates": "System"})), "hostname: a value", "no name"),
         (policy(json!({"hostname": "a.com", "wellKnownCACertificates": "System", "subjectAltNames": times(6, |_| json!({"type": "Hostname", "hostname": "a.com"}))})), "at most 5 entries", "6 names"),
-        (policy(json!({"hostname": "a.com", "wellKnownCACertificates": "System", "subjectAltNames": [{"type": "URI", "hostname": "a.com"}]})), "must have hostname for the type", "the wrong field"),
+        (policy(json!({"hostname": "a.com", "wellKnownCACertificates": "System", "subjectAltNames": [{"type": "URI", "hostname": "a.com"}]})), "type Hostname requires only hostname", "the wrong field"),
     ]);
     let from = json!([{"group": "", "kind": "K", "namespace": "n"}]);
     check(

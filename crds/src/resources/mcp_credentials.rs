@@ -1,4 +1,4 @@
-//! What the gateway shows to servers of tools, as MCPRoutes say it.
+//! The credentials that an MCPRoute uses to authenticate to MCP servers.
 
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -7,95 +7,96 @@ use super::backend_security_policy::AwsCredentialsFile;
 use super::reference::SecretReference;
 use super::text::GatewayDuration;
 
-/// How the gateway proves itself to a server.
+/// How the gateway authenticates to an MCP server.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct McpBackendSecurity {
-    /// With a key.
+    /// Authenticates with an API key. Exactly one of `secretRef` and `inline` must be set.
     pub(crate) api_key: Option<McpApiKey>,
-    /// With a token of the user who calls, which the client's own token is exchanged for (RFC 8693).
+    /// Exchanges the client's token for a token that the server accepts for the same user (RFC 8693).
     pub(crate) token_exchange: Option<McpTokenExchange>,
-    /// With signatures that Amazon's services want.
+    /// Signs requests with AWS Signature Version 4.
     pub(crate) aws_credentials: Option<McpAwsCredentials>,
 }
 
-/// How a user's token is exchanged for one that a server takes.
+/// Settings for OAuth token exchange (RFC 8693).
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct McpTokenExchange {
-    /// Who exchanges it: the URL of a token endpoint.
+    /// URL of the token endpoint that performs the exchange.
     #[schemars(regex(pattern = "^https?://[^/?#]+"))]
     pub(crate) sts_endpoint: String,
-    /// What kind of token the user has; an access token when absent.
+    /// The type of the client's token. Defaults to an access token.
     pub(crate) subject_token_type: Option<String>,
-    /// What kind of token the server wants; an access token when absent.
+    /// The type of token to request. Defaults to an access token.
     pub(crate) requested_token_type: Option<String>,
-    /// Whom the new token is for.
+    /// The audience of the requested token.
     pub(crate) audience: Option<String>,
-    /// What it is for, as a URI.
+    /// URI of the resource that the requested token is for.
     pub(crate) resource: Option<String>,
-    /// What it is to allow.
+    /// The scopes to request.
     #[serde(default)]
     pub(crate) scopes: Vec<String>,
-    /// Who acts for the user: the gateway.
+    /// A token that identifies the gateway as acting for the user. Exactly one source must be set.
     pub(crate) actor_token: Option<McpActorToken>,
-    /// How the gateway proves itself to who exchanges tokens.
+    /// The client credentials with which the gateway authenticates to the token endpoint.
     pub(crate) client_auth: Option<McpClientAuth>,
-    /// How long tokens are kept.
+    /// Caching of exchanged tokens.
     pub(crate) cache: Option<McpTokenCache>,
 }
 
-/// A client of a token endpoint.
+/// OAuth client credentials for a token endpoint.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct McpClientAuth {
-    /// Its name.
+    /// The OAuth client ID.
     #[serde(rename = "clientID")]
     pub(crate) client_id: String,
-    /// The Secret with its secret, as clientSecret.
+    /// The Secret that holds the client secret under the key clientSecret.
     pub(crate) client_secret_ref: SecretReference,
 }
 
-/// How long tokens are kept.
+/// Cache settings for exchanged tokens.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct McpTokenCache {
-    /// At most so long; never longer than they are good.
+    /// The max time to cache a token. A token is never cached past its expiry.
     pub(crate) ttl: GatewayDuration,
 }
 
-/// A token that says who acts for the user.
+/// A token that identifies the party acting for the user.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 #[schemars(extend("x-kubernetes-validations" = [
-    {"rule": "has(self.secretRef) != has(self.clientAssertionJWT)", "message": "exactly one of secretRef and clientAssertionJWT is needed"},
+    {"rule": "has(self.secretRef) != has(self.clientAssertionJWT)", "message": "must have exactly one of secretRef, clientAssertionJWT"},
 ]))]
 pub(crate) struct McpActorToken {
-    /// The Secret that has it, as token.
+    /// The Secret that holds the actor token under the key token.
     pub(crate) secret_ref: Option<SecretReference>,
-    /// It is made and signed here.
+    /// A JWT that the gateway creates and signs.
     #[serde(rename = "clientAssertionJWT")]
     pub(crate) client_assertion_jwt: Option<McpActorJwt>,
 }
 
-/// A token that is made here.
+/// A JWT that the gateway creates and signs.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct McpActorJwt {
-    /// Who issues it.
+    /// The `iss` claim.
     pub(crate) issuer: String,
-    /// Whom it is about.
+    /// The `sub` claim.
     pub(crate) subject: String,
-    /// The Secret with the key that signs it, as privateKey: in PEM, or the secret itself for HS256 and its like.
+    /// The Secret that holds the signing key under the key privateKey: a PEM private key, or the shared secret for
+    /// HS256, HS384 and HS512.
     pub(crate) private_key_ref: SecretReference,
-    /// How it is signed; RS256 when absent.
+    /// The signing algorithm. Defaults to RS256.
     pub(crate) signing_algorithm: Option<SigningAlgorithm>,
-    /// For how many seconds it is good; 300 when absent.
+    /// The token's lifetime in seconds, from 1 to 86400. Defaults to 300.
     #[schemars(range(min = 1, max = 86400))]
     pub(crate) lifetime: Option<u32>,
 }
 
-/// How a token is signed (RFC 7518).
+/// A JWT signing algorithm (RFC 7518).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
 pub(crate) enum SigningAlgorithm {
     RS256,
@@ -112,49 +113,50 @@ pub(crate) enum SigningAlgorithm {
     HS512,
 }
 
-/// How requests to Amazon's services are signed.
+/// Settings for signing requests with AWS Signature Version 4.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct McpAwsCredentials {
-    /// The region to sign for.
+    /// The AWS region to sign requests for.
     #[schemars(length(min = 1))]
     pub(crate) region: String,
-    /// The service's name in signatures; what its address begins with when absent.
+    /// The AWS service name in the signature. Defaults to the first label of the server's hostname.
     pub(crate) service: Option<String>,
-    /// Whose identity signs: always the gateway's.
-    #[expect(dead_code, reason = "there is no other")]
+    /// The identity that signs requests. Ignored: the gateway's identity is always used.
+    #[expect(dead_code, reason = "only one mode exists")]
     mode: Option<String>,
-    /// A file of credentials; those that the node finds around it when absent.
+    /// An AWS credentials file in a Secret. If not set, the default credential chain is used.
     pub(crate) credentials_file: Option<AwsCredentialsFile>,
 }
 
-/// A key, and where it is shown.
+/// An API key and its location in the request.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 #[schemars(extend("x-kubernetes-validations" = [
-    {"rule": "has(self.secretRef) != has(self.inline)", "message": "exactly one of secretRef and inline is needed"},
-    {"rule": "!(has(self.header) && has(self.queryParam))", "message": "header and queryParam exclude each other"},
+    {"rule": "has(self.secretRef) != has(self.inline)", "message": "must have exactly one of secretRef, inline"},
+    {"rule": "!(has(self.header) && has(self.queryParam))", "message": "header and queryParam are mutually exclusive"},
 ]))]
 pub(crate) struct McpApiKey {
-    /// The Secret that has it.
+    /// The Secret that holds the API key.
     pub(crate) secret_ref: Option<SecretReference>,
-    /// The key itself.
+    /// The API key in plain text.
     pub(crate) inline: Option<String>,
-    /// The header that shows it; Authorization, as a bearer's, when absent.
+    /// The header that carries the key. Defaults to Authorization, with the key as a bearer token.
     #[schemars(length(min = 1))]
     pub(crate) header: Option<String>,
-    /// The query's parameter that shows it.
+    /// The query parameter that carries the key. Mutually exclusive with `header`.
     #[schemars(length(min = 1))]
     pub(crate) query_param: Option<String>,
-    /// Whether it replaces what a client sends.
+    /// Always, the default, replaces a key that the client sends. IfNotPresent adds the key only if the client sends
+    /// none.
     pub(crate) injection_policy: Option<Injection>,
 }
 
-/// Whether a key replaces what a client sends.
+/// Whether the configured key replaces one that the client sends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
 pub(crate) enum Injection {
-    /// It does.
+    /// Always replaces the client's key.
     Always,
-    /// Only where the client sends none.
+    /// Adds the key only if the client sends none.
     IfNotPresent,
 }

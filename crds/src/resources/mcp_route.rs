@@ -1,4 +1,4 @@
-//! MCPRoute: tools, and the servers that have them, which appear to clients as one.
+//! MCPRoute: exposes several MCP servers to clients as one server.
 
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -11,70 +11,70 @@ use super::security_policy::{ApiKeyAuth, ClaimToHeader, LocalJwks, RemoteJwks};
 use super::text::{Group, Hostname, KindName, Namespace, ObjectName, Untyped};
 use super::{AI_GROUP, Resource};
 
-/// Routes of MCP clients to MCP servers, which appear to them as one.
+/// Exposes one or more MCP servers to clients as a single server.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct McpRouteSpec {
-    /// The Gateways to attach to.
+    /// The Gateways that the route attaches to. At most 16.
     #[serde(default)]
     #[schemars(length(max = 16), extend("x-kubernetes-validations" = [
-        {"rule": "self.all(parent, parent.kind == 'Gateway')", "message": "only Gateway is a parent"},
+        {"rule": "self.all(parent, parent.kind == 'Gateway')", "message": "the kind of a parent must be Gateway"},
     ]))]
     pub(crate) parent_refs: Vec<ParentReference>,
-    /// Where clients find it; /mcp when absent.
+    /// The HTTP path of the MCP endpoint for clients. Defaults to /mcp.
     #[schemars(length(max = 1024))]
     pub(crate) path: Option<String>,
-    /// Conditions on headers; all must hold.
+    /// Header conditions, which must all match. At most 16.
     #[serde(default)]
     #[schemars(length(max = 16))]
     pub(crate) headers: Vec<HttpHeaderMatch>,
-    /// The hosts to answer for; all that the listeners allow when empty.
+    /// The hostnames that the route serves. If empty, the route serves all hostnames of its listeners. At most 16.
     #[serde(default)]
     #[schemars(length(max = 16))]
     pub(crate) hostnames: Vec<Hostname>,
-    /// The servers.
+    /// The MCP servers, from 1 to 256. Their names must be unique.
     #[schemars(length(min = 1, max = 256), extend("x-kubernetes-validations" = [
-        {"rule": "self.all(a, self.exists_one(b, b.name == a.name))", "message": "names of backends must differ"},
+        {"rule": "self.all(a, self.exists_one(b, b.name == a.name))", "message": "backend names must be unique"},
     ]))]
     pub(crate) backend_refs: Vec<McpBackendRef>,
-    /// Which servers a client gets to see.
+    /// Rules that select the servers that are visible to a client.
     pub(crate) backend_selector: Option<BackendSelector>,
-    /// What clients have to prove, and what they may do then.
+    /// Authentication and authorization of clients.
     pub(crate) security_policy: Option<McpSecurityPolicy>,
-    /// How the route's limits join those of its Gateway.
+    /// How the route's traffic policy is merged with the Gateway's. Not supported: use a Budget to set limits.
     pub(crate) backend_traffic_policy: Option<Merged>,
-    /// Whether tools are named after their servers.
+    /// Whether tool names are prefixed with the name of their server. Defaults to Always.
     pub(crate) prefix_mode: Option<PrefixMode>,
 }
 
-/// Whether tools are named after their servers.
+/// Whether tool names are prefixed with the name of their server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
 pub(crate) enum PrefixMode {
-    /// All are.
+    /// Tool names are prefixed.
     Always,
-    /// They have their own names.
+    /// Tool names are unchanged.
     Never,
 }
 
-/// How a policy joins that of a Gateway.
+/// How a route's policy is merged with the Gateway's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
 pub(crate) enum MergeType {
-    /// Lists are joined by their keys.
+    /// Lists are merged by key.
     StrategicMerge,
-    /// As RFC 7386 has it.
+    /// JSON Merge Patch (RFC 7386).
     JSONMerge,
 }
 
-/// How a policy joins that of a Gateway.
+/// The merge settings of a route's traffic policy.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct Merged {
-    /// The way.
-    #[expect(dead_code, reason = "checked, and then told that it changes nothing")]
+    /// The merge strategy. Has no effect.
+    #[expect(dead_code, reason = "validated, then reported as not honoured")]
     merge_type: Option<MergeType>,
 }
 
-/// A server.
+/// A reference to an MCP server.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 #[schemars(extend("x-kubernetes-validations" = [{
@@ -82,277 +82,277 @@ pub(crate) struct Merged {
     "message": "must be a Service of the core group or a Backend of gateway.envoyproxy.io",
 }]))]
 pub(crate) struct McpBackendRef {
-    /// Group of the object; the core's when absent.
+    /// Group of the backend. Defaults to the core group.
     pub(crate) group: Option<Group>,
-    /// Kind of the object; Service when absent.
+    /// Kind of the backend: Service or Backend. Defaults to Service.
     pub(crate) kind: Option<KindName>,
-    /// Name of the object.
+    /// Name of the backend.
     pub(crate) name: ObjectName,
-    /// Its namespace: the route's own.
+    /// Namespace of the backend. Defaults to the route's namespace.
     pub(crate) namespace: Option<Namespace>,
-    /// Port of a Service.
+    /// The port, if the backend is a Service.
     #[schemars(range(min = 1, max = 65535))]
     pub(crate) port: Option<u16>,
-    /// Where the server is found there; /mcp when absent.
+    /// The HTTP path of the server's MCP endpoint. Defaults to /mcp.
     #[schemars(length(max = 1024))]
     pub(crate) path: Option<String>,
-    /// Which of its tools are shown.
+    /// Selects the tools to expose. Exclusions take precedence over inclusions. Defaults to all tools.
     pub(crate) tool_selector: Option<NameSelector>,
-    /// Which of its prompts are shown.
+    /// Selects the prompts to expose. Exclusions take precedence over inclusions. Defaults to all prompts.
     pub(crate) prompt_selector: Option<NameSelector>,
-    /// How the gateway proves itself there.
+    /// How the gateway authenticates to the server.
     pub(crate) security_policy: Option<McpBackendSecurity>,
-    /// Headers of clients that go there.
+    /// Client request headers to forward to the server. At most 32.
     #[serde(default)]
     #[schemars(length(max = 32))]
     pub(crate) forward_headers: Vec<ForwardedHeader>,
-    /// Whether its tools are named after it.
+    /// Whether this server's tool names are prefixed with its name. Defaults to the route's `prefixMode`.
     pub(crate) prefix_mode: Option<PrefixMode>,
 }
 
-/// Some names. What is excluded is so although it is included.
+/// Selects names. Exclusions take precedence over inclusions.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 #[schemars(extend("x-kubernetes-validations" = [
     {
         "rule": "has(self.include) || has(self.includeRegex) || has(self.exclude) || has(self.excludeRegex)",
-        "message": "at least one list is needed",
+        "message": "must have at least one of include, includeRegex, exclude, excludeRegex",
     },
-    {"rule": "!(has(self.include) && has(self.includeRegex))", "message": "include and includeRegex exclude each other"},
-    {"rule": "!(has(self.exclude) && has(self.excludeRegex))", "message": "exclude and excludeRegex exclude each other"},
+    {"rule": "!(has(self.include) && has(self.includeRegex))", "message": "include and includeRegex are mutually exclusive"},
+    {"rule": "!(has(self.exclude) && has(self.excludeRegex))", "message": "exclude and excludeRegex are mutually exclusive"},
 ]))]
 pub(crate) struct NameSelector {
-    /// These.
+    /// The names to include. Mutually exclusive with `includeRegex`. At most 32.
     #[schemars(length(max = 32))]
     pub(crate) include: Option<Vec<String>>,
-    /// Those that fit one of these patterns.
+    /// Regular expressions for the names to include. At most 32.
     #[schemars(length(max = 32))]
     pub(crate) include_regex: Option<Vec<String>>,
-    /// Not these.
+    /// The names to exclude. Mutually exclusive with `excludeRegex`. At most 32.
     #[schemars(length(max = 32))]
     pub(crate) exclude: Option<Vec<String>>,
-    /// None that fits one of these patterns.
+    /// Regular expressions for the names to exclude. At most 32.
     #[schemars(length(max = 32))]
     pub(crate) exclude_regex: Option<Vec<String>>,
 }
 
-/// A header of clients that goes to a server.
+/// A client request header that is forwarded to an MCP server.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct ForwardedHeader {
-    /// Its name.
+    /// Name of the header in the client's request.
     #[schemars(length(min = 1))]
     pub(crate) name: String,
-    /// Its name there; the same when absent.
+    /// Name of the header in the request to the server. Defaults to `name`.
     pub(crate) backend_header: Option<String>,
 }
 
-/// Which servers a client gets to see.
+/// Rules that select the MCP servers that are visible to a client.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct BackendSelector {
-    /// What holds where no rule does.
+    /// The action if no rule matches. Defaults to Deny.
     pub(crate) default_action: Option<VerdictText>,
-    /// The first that fits counts.
+    /// The rules, in order. The first match applies. At most 32.
     #[serde(default)]
     #[schemars(length(max = 32))]
     pub(crate) rules: Vec<SelectorRule>,
 }
 
-/// Yes or no.
+/// The action of a rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
 pub(crate) enum VerdictText {
-    /// Yes.
+    /// Allows access.
     Allow,
-    /// No.
+    /// Denies access.
     Deny,
 }
 
-/// A rule for servers.
+/// A rule that allows or denies access to MCP servers.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct SelectorRule {
-    /// When it fits.
+    /// A CEL expression that must be true for the rule to match. At most 4096 characters.
     #[schemars(length(max = 4096))]
     pub(crate) cel: Option<String>,
-    /// What it says; Allow when absent.
+    /// The action if the rule matches. Defaults to Allow.
     pub(crate) action: Option<VerdictText>,
 }
 
-/// What clients have to prove, and what they may do then.
+/// Authentication and authorization of MCP clients.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 #[schemars(extend("x-kubernetes-validations" = [{
     "rule": "has(self.oauth) || !has(self.authorization) || !has(self.authorization.rules) || !self.authorization.rules.exists(rule, has(rule.source))",
-    "message": "rules that ask for a token need oauth",
+    "message": "authorization rules with a source require oauth",
 }]))]
 pub(crate) struct McpSecurityPolicy {
-    /// Tokens of an authorization server.
+    /// Authenticates clients with OAuth access tokens.
     pub(crate) oauth: Option<McpOauth>,
-    /// Keys, as Envoy Gateway writes them.
+    /// Authenticates clients with API keys, in Envoy Gateway's format.
     pub(crate) api_key_auth: Option<ApiKeyAuth>,
-    /// A service that is asked, as Envoy Gateway writes it.
+    /// External authorization, in Envoy Gateway's format. Not supported: a route that sets it is disabled.
     pub(crate) ext_auth: Option<Untyped>,
-    /// Who may call what.
+    /// Authorization rules for tool calls.
     pub(crate) authorization: Option<McpAuthorization>,
-    /// How it joins the policy of its Gateway.
+    /// How this policy is merged with the Gateway's. Not supported: the route's policy takes precedence.
     pub(crate) merge_type: Option<MergeType>,
 }
 
-/// Tokens of an authorization server.
+/// Settings for validating OAuth access tokens.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct McpOauth {
-    /// Who issues them.
+    /// The issuer URL of the authorization server.
     #[schemars(regex(pattern = "^https?://[^/?#]+"))]
     pub(crate) issuer: String,
-    /// Whom they are for.
+    /// The accepted audiences (`aud`). At most 32.
     #[serde(default)]
     #[schemars(length(max = 32))]
     pub(crate) audiences: Vec<String>,
-    /// The keys that sign them; found by the issuer's metadata when absent.
+    /// The keys that verify token signatures. By default, they are discovered from the issuer's metadata.
     pub(crate) jwks: Option<McpJwks>,
-    /// Where the issuer's metadata are, if not at the usual place.
+    /// URL of the authorization server's metadata. Defaults to the issuer's well-known location.
     #[schemars(length(max = 1024))]
     pub(crate) authorization_server_metadata_url: Option<String>,
-    /// What clients are told of the resource.
+    /// The protected resource metadata to publish to clients (RFC 9728).
     pub(crate) protected_resource_metadata: ResourceMetadata,
-    /// Claims that servers are told in headers.
+    /// Token claims to send to the servers as headers. At most 16.
     #[serde(default)]
     #[schemars(length(max = 16))]
     pub(crate) claim_to_headers: Vec<ClaimToHeader>,
 }
 
-/// Keys that sign tokens.
+/// The source of a JSON Web Key Set (JWKS).
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 #[schemars(extend("x-kubernetes-validations" = [
-    {"rule": "has(self.remoteJWKS) != has(self.localJWKS)", "message": "exactly one of remoteJWKS and localJWKS is needed"},
+    {"rule": "has(self.remoteJWKS) != has(self.localJWKS)", "message": "must have exactly one of remoteJWKS, localJWKS"},
 ]))]
 pub(crate) struct McpJwks {
-    /// Somewhere else.
+    /// A key set that is fetched from a URL. Exactly one of `remoteJWKS` and `localJWKS` must be set.
     #[serde(rename = "remoteJWKS")]
     pub(crate) remote_jwks: Option<RemoteJwks>,
-    /// Here.
+    /// A key set that is given inline or in a ConfigMap.
     #[serde(rename = "localJWKS")]
     pub(crate) local_jwks: Option<LocalJwks>,
 }
 
-/// What clients are told of the resource (RFC 9728).
+/// OAuth protected resource metadata (RFC 9728).
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct ResourceMetadata {
-    /// Its address.
+    /// The URL that identifies the resource.
     #[schemars(regex(pattern = "^https?://[^/?#]+"))]
     pub(crate) resource: String,
-    /// Its name for people.
+    /// A human-readable name of the resource. At most 256 characters.
     #[schemars(length(max = 256))]
     pub(crate) resource_name: Option<String>,
-    /// Scopes that it knows.
+    /// The scopes that the resource supports. At most 32.
     #[serde(default)]
     #[schemars(length(max = 32))]
     pub(crate) scopes_supported: Vec<String>,
-    /// How it signs.
+    /// The signing algorithms that the resource supports. From 1 to 16.
     #[schemars(length(min = 1, max = 16))]
     pub(crate) resource_signing_alg_values_supported: Option<Vec<String>>,
-    /// Where people read about it.
+    /// URL of the resource's documentation.
     pub(crate) resource_documentation: Option<String>,
-    /// Where they read what holds for it.
+    /// URL of the resource's usage policy.
     pub(crate) resource_policy_uri: Option<String>,
 }
 
-/// Who may call what.
+/// Authorization rules for tool calls.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct McpAuthorization {
-    /// What holds where no rule does; Deny when absent.
+    /// The action if no rule matches. Defaults to Deny.
     pub(crate) default_action: Option<VerdictText>,
-    /// The first that fits counts.
+    /// The rules, in order. The first match applies. At most 32.
     #[serde(default)]
     #[schemars(length(max = 32))]
     pub(crate) rules: Vec<McpRuleSpec>,
 }
 
-/// A rule for calls.
+/// An authorization rule.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct McpRuleSpec {
-    /// Who calls.
+    /// The clients that the rule applies to. Requires `oauth`. Defaults to all clients.
     pub(crate) source: Option<McpSource>,
-    /// What is called.
+    /// The tools that the rule applies to. Defaults to all tools.
     pub(crate) target: Option<McpTarget>,
-    /// When it fits.
+    /// A CEL expression that must be true for the rule to match. At most 4096 characters.
     #[schemars(length(max = 4096))]
     pub(crate) cel: Option<String>,
-    /// What it says; Allow when absent.
+    /// The action if the rule matches. Defaults to Allow.
     pub(crate) action: Option<VerdictText>,
 }
 
-/// Who calls.
+/// The clients that a rule applies to.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct McpSource {
-    /// By a token.
+    /// Conditions on the client's JWT. At least one of `scopes` and `claims` must be set.
     pub(crate) jwt: McpToken,
 }
 
-/// A token that says all of this.
+/// Conditions on a JWT, which must all match.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 #[schemars(extend("x-kubernetes-validations" = [
-    {"rule": "has(self.scopes) || has(self.claims)", "message": "scopes or claims are needed"},
+    {"rule": "has(self.scopes) || has(self.claims)", "message": "must have at least one of scopes, claims"},
 ]))]
 pub(crate) struct McpToken {
-    /// Its scopes.
+    /// Scopes that the token must all have. At most 16.
     #[schemars(length(max = 16))]
     pub(crate) scopes: Option<Vec<String>>,
-    /// Its claims.
+    /// Claims that must all match. At most 16.
     #[schemars(length(max = 16))]
     pub(crate) claims: Option<Vec<McpClaim>>,
 }
 
-/// A claim, and values of which it has one.
+/// A condition on a JWT claim.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct McpClaim {
-    /// Its name; scopes have a list of their own.
+    /// Name of the claim, with dots between nested names. Must not be `scope`: use `scopes` instead.
     #[schemars(length(min = 1, max = 253), extend("x-kubernetes-validations" = [
-        {"rule": "self != 'scope'", "message": "scopes stand in scopes"},
+        {"rule": "self != 'scope'", "message": "use scopes instead of a claim named scope"},
     ]))]
     pub(crate) name: String,
-    /// Whether it is a text or a list of them.
-    #[expect(dead_code, reason = "text and lists are both looked through")]
+    /// The type of the claim. Has no effect: both strings and string arrays are matched.
+    #[expect(dead_code, reason = "strings and arrays are both matched")]
     value_type: Option<ClaimType>,
-    /// The values.
+    /// The claim must contain at least one of these values. From 1 to 128.
     #[schemars(length(min = 1, max = 128))]
     pub(crate) values: Vec<String>,
 }
 
-/// What a claim holds.
+/// The type of a claim's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
 pub(crate) enum ClaimType {
-    /// A text.
+    /// A string.
     String,
-    /// Texts.
+    /// An array of strings.
     StringArray,
 }
 
-/// What is called.
+/// The tools that a rule applies to.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct McpTarget {
-    /// Tools of servers.
+    /// The rule applies to any of these tools. From 1 to 16.
     #[schemars(length(min = 1, max = 16))]
     pub(crate) tools: Vec<McpTool>,
 }
 
-/// A tool of a server.
+/// A tool of an MCP server.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct McpTool {
-    /// The server.
+    /// Name of the server in `backendRefs`.
     pub(crate) backend: String,
-    /// The tool.
+    /// Name of the tool, without the server prefix.
     pub(crate) tool: String,
 }
 

@@ -1,4 +1,4 @@
-//! What every object says about itself.
+//! Kubernetes object metadata.
 
 use std::collections::BTreeMap;
 
@@ -7,10 +7,10 @@ use serde::Deserialize;
 
 use super::text::{DNS_NAME, Namespace, Untyped};
 
-/// An object's metadata: all fields that API servers write are known, few are read.
+/// An object's metadata. All fields that an API server writes are accepted, but few are used.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-#[expect(dead_code, reason = "API servers write more than is read")]
+#[expect(dead_code, reason = "API servers write fields that the gateway does not use")]
 pub(crate) struct Metadata {
     /// Name of the object.
     #[schemars(length(min = 1, max = 253), regex(pattern = DNS_NAME))]
@@ -23,12 +23,12 @@ pub(crate) struct Metadata {
     /// Annotations.
     #[serde(default)]
     pub(crate) annotations: BTreeMap<String, String>,
-    /// When the object was made.
+    /// When the object was created.
     #[schemars(extend("format" = "date-time"))]
     pub(crate) creation_timestamp: Option<String>,
-    /// Version of the spec.
+    /// The generation of the spec.
     pub(crate) generation: Option<i64>,
-    /// Identity of the object.
+    /// The unique ID of the object.
     pub(crate) uid: Option<String>,
     /// Version of the object.
     pub(crate) resource_version: Option<String>,
@@ -42,8 +42,8 @@ pub(crate) struct Metadata {
     pub(crate) self_link: Option<String>,
     /// Prefix for a name that the API server completes.
     pub(crate) generate_name: Option<String>,
-    /// When the object is to go.
+    /// When the object will be deleted.
     pub(crate) deletion_timestamp: Option<String>,
-    /// How long it may take to go.
+    /// The grace period for deletion, in seconds.
     pub(crate) deletion_grace_period_seconds: Option<i64>,
 }

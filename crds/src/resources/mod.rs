@@ -1,8 +1,9 @@
-//! The resources as operators write them: one Kind a file, each field with its limits and rules beside it.
+//! The resource types, as written in manifests. Each kind has one file.
 //!
-//! The types carry their limits as schema attributes. The same schema checks manifests from files and is printed as
-//! the CRD for API servers, so that both give one verdict. Readers of a spec destructure it without `..`: a new
-//! field does not compile until someone says what becomes of it.
+//! Limits and validation rules are schema attributes on the types. The same schema validates manifest files and
+//! generates the CRDs, so files and API servers accept the same resources. Field doc comments become the CRD
+//! descriptions. Code that reads a spec destructures it without `..`, so a new field does not compile until it is
+//! handled.
 
 mod ai_gateway_route;
 mod ai_service_backend;
@@ -143,81 +144,81 @@ pub(crate) use text::{
     ObjectName, Pattern, PriceText, Untyped,
 };
 
-/// The group of the AI gateway's own kinds.
+/// The API group of Envoy AI Gateway.
 pub(crate) const AI_GROUP: &str = "aigateway.envoyproxy.io";
-/// The group of Gateway API.
+/// The API group of Gateway API.
 pub(crate) const GATEWAY_GROUP: &str = "gateway.networking.k8s.io";
-/// The group of Envoy Gateway.
+/// The API group of Envoy Gateway.
 pub(crate) const ENVOY_GROUP: &str = "gateway.envoyproxy.io";
-/// The group of the inference extension.
+/// The API group of the Gateway API Inference Extension.
 pub(crate) const POOL_GROUP: &str = "inference.networking.k8s.io";
-/// Our own group.
+/// The API group of Tollgate's own kinds.
 pub(crate) const OWN_GROUP: &str = "tollgate.dev";
 
-/// A resource's content, past the checks of its schema.
+/// The content of a resource after schema validation.
 #[derive(Clone, Debug)]
 pub enum Resource {
-    /// Gateway API: who looks after Gateways.
+    /// Gateway API: the controller of a class of Gateways.
     GatewayClass(Box<GatewayClassSpec>),
     /// Gateway API: listeners.
     Gateway(Box<GatewaySpec>),
-    /// Models to backends.
+    /// Routes model requests to backends.
     AiGatewayRoute(Box<AiGatewayRouteSpec>),
-    /// Gateway API: what is passed on as it is.
+    /// Gateway API: routes plain HTTP requests.
     HttpRoute(Box<HttpRouteSpec>),
-    /// What an upstream speaks.
+    /// An upstream service and its API.
     AiServiceBackend(Box<AiServiceBackendSpec>),
-    /// How the gateway proves itself to an upstream.
+    /// The credential for an upstream.
     BackendSecurityPolicy(Box<BackendSecurityPolicySpec>),
-    /// What holds for a whole Gateway.
+    /// Settings for all routes of a Gateway.
     GatewayConfig(Box<GatewayConfigSpec>),
-    /// Envoy Gateway: where an upstream is.
+    /// Envoy Gateway: the addresses of an upstream.
     Backend(Box<BackendSpec>),
-    /// Gateway API: how an upstream proves itself.
+    /// Gateway API: verification of an upstream's certificate.
     BackendTlsPolicy(Box<BackendTlsPolicySpec>),
     /// Core: secrets.
     Secret(Box<SecretContent>),
-    /// Core: texts.
+    /// Core: configuration data.
     ConfigMap(Box<ConfigMapContent>),
-    /// Core: what leads to some endpoints.
+    /// Core: a named set of endpoints.
     Service(Box<ServiceSpec>),
-    /// Some endpoints of a Service.
+    /// A subset of a Service's endpoints.
     EndpointSlice(Box<EndpointSliceContent>),
-    /// Core: where others are.
+    /// Core: a namespace, read for its labels.
     Namespace(Box<NamespaceContent>),
-    /// Core: what runs somewhere.
+    /// Core: a pod, read for its address and readiness.
     Pod(Box<PodContent>),
     /// Inference extension: pods that serve the same model.
     InferencePool(Box<InferencePoolSpec>),
-    /// Gateway API: who may refer into a namespace.
+    /// Gateway API: allows references from other namespaces.
     ReferenceGrant(Box<ReferenceGrantSpec>),
-    /// Envoy Gateway: limits of routes.
+    /// Envoy Gateway: rate limits, retries and timeouts.
     BackendTrafficPolicy(Box<BackendTrafficPolicySpec>),
-    /// Envoy Gateway: how clients are treated.
+    /// Envoy Gateway: limits for client requests.
     ClientTrafficPolicy(Box<ClientTrafficPolicySpec>),
-    /// Envoy Gateway: how Envoys are run; there are none here.
+    /// Envoy Gateway: Envoy deployment settings, which are ignored.
     EnvoyProxy(Box<EnvoyProxySpec>),
-    /// Envoy Gateway: programs that look at requests; none is run.
+    /// Envoy Gateway: request extensions, which are not supported.
     ExtensionPolicy(Box<ExtensionPolicySpec>),
-    /// Envoy Gateway: what callers have to prove.
+    /// Envoy Gateway: client authentication and CORS.
     SecurityPolicy(Box<SecurityPolicySpec>),
-    /// Tools to their servers: read and not served.
+    /// Routes MCP requests to MCP servers.
     McpRoute(Box<McpRouteSpec>),
-    /// Limits of backends.
+    /// Quotas for backends.
     QuotaPolicy(Box<QuotaPolicySpec>),
-    /// Ours: who calls.
+    /// Tollgate: a client and its credentials.
     Consumer(Box<ConsumerSpec>),
-    /// Ours: what may be spent.
+    /// Tollgate: a limit on requests, tokens or cost.
     Budget(Box<BudgetSpec>),
-    /// Ours: what models cost.
+    /// Tollgate: model prices.
     PriceList(Box<PriceListSpec>),
-    /// A policy that protects its targets and did not pass its checks: they are not used without it.
+    /// A security or TLS policy that failed validation. Its targets are disabled.
     RejectedPolicy(Box<RejectedPolicy>),
-    /// Any other resource that did not pass its checks: who refers to it is told so.
+    /// Any other resource that failed validation. References to it are reported as problems.
     Rejected,
 }
 
-/// Every Kind that is served.
+/// Returns the definitions of all supported kinds.
 pub(crate) fn definitions() -> [Definition; 27] {
     [
         gateway_class::definition(),

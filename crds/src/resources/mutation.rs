@@ -1,19 +1,19 @@
-//! Changes to requests on their way to an upstream: headers, and top-level fields of the body.
+//! Changes to upstream requests: headers and top-level body fields.
 
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::text::HeaderName;
 
-/// Changes to the request's headers. What a route says wins over what a backend says.
+/// Changes to the request headers. A route's changes take precedence over a backend's.
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct HeaderMutation {
-    /// Headers to write over what is there.
+    /// Headers to set, replacing existing values. At most 16.
     #[serde(default)]
     #[schemars(length(max = 16), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     pub(crate) set: Vec<HttpHeader>,
-    /// Names of headers to take away.
+    /// Names of headers to remove. At most 16.
     #[serde(default)]
     #[schemars(length(max = 16), extend("x-kubernetes-list-type" = "set"))]
     pub(crate) remove: Vec<HeaderName>,
@@ -25,20 +25,20 @@ pub(crate) struct HeaderMutation {
 pub(crate) struct HttpHeader {
     /// Name of the header.
     pub(crate) name: HeaderName,
-    /// Value of the header.
+    /// Value of the header. At most 4096 characters.
     #[schemars(length(min = 1, max = 4096))]
     pub(crate) value: String,
 }
 
-/// Changes to the request's JSON body. What a route says wins over what a backend says.
+/// Changes to the JSON request body. A route's changes take precedence over a backend's.
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct BodyMutation {
-    /// Top-level fields to write over what is there.
+    /// Top-level fields to set, replacing existing values. At most 16.
     #[serde(default)]
     #[schemars(length(max = 16), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["path"]))]
     pub(crate) set: Vec<BodyField>,
-    /// Names of top-level fields to take away.
+    /// Names of top-level fields to remove. At most 16.
     #[serde(default)]
     #[schemars(length(max = 16), extend("x-kubernetes-list-type" = "set"))]
     pub(crate) remove: Vec<String>,

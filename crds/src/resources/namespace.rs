@@ -1,4 +1,4 @@
-//! Namespace of the core group: its labels, by which listeners choose whose routes they take.
+//! Namespace (core API group). Listeners use its labels to select the routes that may attach.
 
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -6,7 +6,7 @@ use serde::Deserialize;
 use super::Resource;
 use super::definition::{Definition, definition_of_content};
 
-/// Nothing but metadata is read.
+/// The content of a Namespace. Only the metadata is used.
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
 #[schemars(extend("x-kubernetes-preserve-unknown-fields" = true))]
 pub struct NamespaceContent {}

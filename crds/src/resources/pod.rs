@@ -1,4 +1,4 @@
-//! Pod, as far as it says where it is and whether it takes requests.
+//! Pod (core API group). Only the IP address and readiness are used.
 
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -6,45 +6,45 @@ use serde::Deserialize;
 use super::Resource;
 use super::definition::{Definition, definition_of_content};
 
-/// What is read of a pod is what became of it.
+/// The content of a Pod. Only the status is used.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-preserve-unknown-fields" = true))]
 pub struct PodContent {
-    /// What became of it.
+    /// The observed state of the pod.
     #[serde(default)]
     pub(crate) status: PodStatus,
 }
 
-/// What became of a pod.
+/// The observed state of a pod.
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-preserve-unknown-fields" = true))]
 pub(crate) struct PodStatus {
-    /// Its address; it gets one when it starts.
+    /// The pod's IP address, assigned when the pod starts.
     #[serde(rename = "podIP")]
     pub(crate) pod_ip: Option<String>,
-    /// Statements about it.
+    /// The pod's conditions.
     #[serde(default)]
     pub(crate) conditions: Vec<PodCondition>,
 }
 
-/// One statement.
+/// A condition of a pod.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-preserve-unknown-fields" = true))]
 pub(crate) struct PodCondition {
-    /// What is stated.
+    /// The type of the condition, such as `Ready`.
     #[serde(rename = "type")]
-    pub(crate) says: String,
-    /// Whether it holds: `True`.
+    pub(crate) condition_type: String,
+    /// `True` if the condition is met.
     pub(crate) status: String,
 }
 
 impl PodContent {
-    /// Its address, if it takes requests.
+    /// Returns the pod's IP address if the pod is ready.
     pub(crate) fn ready(&self) -> Option<&str> {
-        let is_ready = |one: &PodCondition| one.says == "Ready" && one.status == "True";
+        let is_ready = |one: &PodCondition| one.condition_type == "Ready" && one.status == "True";
         self.status.pod_ip.as_deref().filter(|_| self.status.conditions.iter().any(is_ready))
     }
 }

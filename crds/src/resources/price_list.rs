@@ -1,4 +1,4 @@
-//! PriceList: what models cost.
+//! PriceList: model prices.
 
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -8,23 +8,25 @@ use super::definition::{Crd, Definition, definition_of_spec};
 use super::text::{DateText, Pattern, PriceText};
 use super::{OWN_GROUP, Resource};
 
-/// Prices, of which the most exact that is in force counts: by backend before by provider before either, an exact model
-/// before a pattern, a longer pattern before a shorter one, and any of these before the built-in list.
+/// Model prices. The most specific entry in effect applies: an entry for a backend, then one for a provider, then a
+/// general one. Within each, an exact model name beats a pattern, and a longer pattern beats a shorter one. Any entry
+/// beats the built-in prices.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct PriceListSpec {
-    /// The currency of all prices.
+    /// The currency of all prices. Only USD, the default, is supported.
     #[serde(default)]
     pub(crate) currency: Currency,
-    /// Whether the built-in prices go on for models that no PriceList names. One list that says Drop counts.
+    /// Whether the built-in prices apply to models that no PriceList covers. Drop in any PriceList disables them
+    /// everywhere. Defaults to Keep.
     #[serde(default)]
     pub(crate) built_in: BuiltIn,
-    /// The prices.
+    /// The price entries, from 1 to 1024. Each price is a decimal string, such as `"1.25"`.
     #[schemars(length(min = 1, max = 1024))]
     pub(crate) prices: Vec<PriceEntry>,
 }
 
-/// The currencies that are known.
+/// The supported currencies.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, serde::Serialize, JsonSchema)]
 pub(crate) enum Currency {
     /// US dollars.
@@ -33,111 +35,119 @@ pub(crate) enum Currency {
     Usd,
 }
 
-/// What becomes of the built-in prices.
+/// Whether the built-in prices apply.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, serde::Serialize, JsonSchema)]
 pub(crate) enum BuiltIn {
-    /// They go on for models that no PriceList names.
+    /// The built-in prices apply to models that no PriceList covers.
     #[default]
     Keep,
-    /// They are gone.
+    /// The built-in prices are disabled.
     Drop,
 }
 
-/// Prices of some models.
+/// The prices of one or more models.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 #[schemars(extend("x-kubernetes-validations" = [
-    {"rule": "!(has(self.backends) && has(self.provider))", "message": "prices are by backends or by provider"},
-    {"rule": "has(self.perMillionTokens) || has(self.perRequest)", "message": "perMillionTokens or perRequest is needed"},
+    {"rule": "!(has(self.backends) && has(self.provider))", "message": "backends and provider are mutually exclusive"},
+    {"rule": "has(self.perMillionTokens) || has(self.perRequest)", "message": "perMillionTokens or perRequest is required"},
 ]))]
 pub(crate) struct PriceEntry {
-    /// The models, as the upstream is asked for them; `*` stands for any run of characters.
+    /// The model names, as sent to the upstream. `*` matches any sequence of characters. From 1 to 64.
     #[schemars(length(min = 1, max = 64))]
     pub(crate) models: Vec<Pattern>,
-    /// The AIServiceBackends, as `namespace/name`, or by name in the list's own namespace; all when absent.
+    /// The AIServiceBackends, as `namespace/name` or as names in the PriceList's namespace. Mutually exclusive with
+    /// `provider`. Defaults to all backends. From 1 to 64.
     #[schemars(length(min = 1, max = 64))]
     pub(crate) backends: Option<Vec<Pattern>>,
-    /// The wire format of the backends; all when absent.
+    /// Restricts the entry to backends with this API schema. Defaults to all schemas.
     pub(crate) provider: Option<SchemaName>,
-    /// The first day on which it holds (UTC).
+    /// The first day on which the prices apply (YYYY-MM-DD, UTC).
     pub(crate) not_before: Option<DateText>,
-    /// The last day on which it holds (UTC).
+    /// The last day on which the prices apply (YYYY-MM-DD, UTC).
     pub(crate) not_after: Option<DateText>,
-    /// What a million tokens cost; nothing when absent, as for tools.
+    /// Prices per million tokens. If not set, tokens are free, as for MCP tools.
     pub(crate) per_million_tokens: Option<TokenPrices>,
-    /// What each request costs beside its tokens, or each call of a tool.
+    /// The price per request or MCP tool call, in addition to token prices.
     pub(crate) per_request: Option<PriceText>,
-    /// What a thousand calls cost of tools that the provider runs itself, beside their tokens.
+    /// Prices per thousand calls of provider-hosted tools, in addition to token prices. A tool without a price costs
+    /// only its tokens.
     pub(crate) per_thousand_calls: Option<CallPrices>,
-    /// Other prices for all tokens of requests with long inputs, by rising length.
+    /// Prices for requests with long inputs, in ascending order of length. A tier applies to all tokens of the request.
+    /// At most 16.
     #[serde(default)]
     #[schemars(length(max = 16))]
     pub(crate) tiers: Vec<PriceTier>,
-    /// Other prices for answers that the provider bills by other terms. Terms that are not here change nothing.
+    /// Prices for responses that the provider bills under another service tier. Unlisted tiers use the standard prices.
+    /// At most 16.
     #[serde(default)]
     #[schemars(length(max = 16), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     pub(crate) service_tiers: Vec<ServiceTier>,
 }
 
-/// What a provider's tier of service costs.
+/// The prices of a provider's service tier.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 #[schemars(extend("x-kubernetes-validations" = [
-    {"rule": "has(self.factor) != has(self.perMillionTokens)", "message": "a tier has either factor or perMillionTokens"},
-    {"rule": "!has(self.tiers) || has(self.perMillionTokens)", "message": "tiers come with perMillionTokens"},
+    {"rule": "has(self.factor) != has(self.perMillionTokens)", "message": "must have exactly one of factor, perMillionTokens"},
+    {"rule": "!has(self.tiers) || has(self.perMillionTokens)", "message": "tiers requires perMillionTokens"},
 ]))]
 pub(crate) struct ServiceTier {
-    /// As the provider's answers name it: priority, flex, fast or batch; us for Anthropic's inference in the US alone.
+    /// The tier's name in the provider's responses: priority, flex, fast or batch, or us for Anthropic's US-only
+    /// inference.
     #[schemars(length(min = 1, max = 15), regex(pattern = r"^[a-z0-9_-]+$"))]
     pub(crate) name: String,
-    /// So many times what a million tokens cost without it, such as 0.5.
+    /// A multiplier for the standard token prices, such as 0.5. Exactly one of `factor` and `perMillionTokens` must be
+    /// set.
     pub(crate) factor: Option<PriceText>,
-    /// What a million tokens cost then.
+    /// Prices per million tokens in this service tier.
     pub(crate) per_million_tokens: Option<TokenPrices>,
-    /// Other prices for all tokens of requests with long inputs, by rising length.
+    /// Prices for requests with long inputs, in ascending order of length. Requires `perMillionTokens`. At most 16.
     #[serde(default)]
     #[schemars(length(max = 16))]
     pub(crate) tiers: Vec<PriceTier>,
 }
 
-/// Prices by kind of token. What is read from or written to a cache is a part of the input, reasoning is a part of the output, and
-/// sound and images may be parts of both.
+/// Prices by token type. Cache reads and writes are part of the input, reasoning is part of the output, and audio and
+/// images can be part of both.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct TokenPrices {
-    /// Input.
+    /// The price of input tokens.
     pub(crate) input: PriceText,
-    /// Output; nothing when absent, as for embeddings.
+    /// The price of output tokens. Defaults to 0, as for embeddings.
     pub(crate) output: Option<PriceText>,
-    /// Input that was read from the provider's cache; as other input when absent.
+    /// The price of input tokens read from the provider's cache. Defaults to `input`.
     pub(crate) cached_input: Option<PriceText>,
-    /// Input that was written to the provider's cache; as other input when absent.
+    /// The price of input tokens written to the provider's cache. Defaults to `input`.
     pub(crate) cache_creation_input: Option<PriceText>,
-    /// Such input that the provider keeps for an hour rather than some minutes; as cacheCreationInput when absent.
+    /// The price of input tokens that are cached for an hour instead of a few minutes. Defaults to
+    /// `cacheCreationInput`.
     pub(crate) hour_cache_input: Option<PriceText>,
-    /// Output that was reasoning; as other output when absent.
+    /// The price of reasoning tokens. Defaults to `output`.
     pub(crate) reasoning: Option<PriceText>,
-    /// Sound in the input; as other input when absent.
+    /// The price of audio input tokens. Defaults to `input`.
     pub(crate) audio_input: Option<PriceText>,
-    /// Such sound that was read from the provider's cache; as audioInput when absent.
+    /// The price of audio input tokens read from the provider's cache. Defaults to `audioInput`.
     pub(crate) cached_audio_input: Option<PriceText>,
-    /// Sound that the model makes; as other output when absent.
+    /// The price of audio output tokens. Defaults to `output`.
     pub(crate) audio_output: Option<PriceText>,
-    /// Images in the input; as other input when absent.
+    /// The price of image input tokens. Defaults to `input`.
     pub(crate) image_input: Option<PriceText>,
-    /// Such images that were read from the provider's cache; as imageInput when absent.
+    /// The price of image input tokens read from the provider's cache. Defaults to `imageInput`.
     pub(crate) cached_image_input: Option<PriceText>,
-    /// Images that the model makes; as other output when absent.
+    /// The price of image output tokens. Defaults to `output`.
     pub(crate) image_output: Option<PriceText>,
 }
 
-/// Prices of the provider's own tools. One that is not here costs nothing but its tokens.
+/// Prices of provider-hosted tools. A tool without a price costs only its tokens.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct CallPrices {
-    /// Searches in the web: Anthropic's, OpenAI's, and Google's grounding. Gemini up to 2.5 counts one for each request that searched.
+    /// The price of web searches (Anthropic, OpenAI) and of Google's grounding. Gemini 2.5 and earlier count one call
+    /// for each request that searched.
     pub(crate) web_search: Option<PriceText>,
-    /// OpenAI's searches in files that it keeps.
+    /// The price of OpenAI's file searches.
     pub(crate) file_search: Option<PriceText>,
 }
 
@@ -145,10 +155,10 @@ pub(crate) struct CallPrices {
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct PriceTier {
-    /// For requests of more input tokens than this.
+    /// The tier applies to requests with more input tokens than this.
     #[schemars(range(min = 1))]
     pub(crate) over_input_tokens: u32,
-    /// What a million tokens cost then.
+    /// Prices per million tokens in this tier.
     pub(crate) per_million_tokens: TokenPrices,
 }
 

@@ -1,4 +1,4 @@
-//! QuotaPolicy: what may be spent at a backend, by model and by caller.
+//! QuotaPolicy: usage limits for a backend, by model and client.
 
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -7,35 +7,35 @@ use super::client_selector::ClientSelector;
 use super::definition::{Crd, Definition, definition_of_spec};
 use super::reference::TargetReference;
 use super::{AI_GROUP, Resource};
-use crate::snapshot::EXPRESSION_BYTES;
+use crate::snapshot::MAX_EXPRESSION_BYTES;
 
-/// Quotas of some backends.
+/// Usage quotas for backends.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct QuotaPolicySpec {
-    /// The AIServiceBackends that it is for; each has buckets of its own.
+    /// The AIServiceBackends that the policy applies to. Each has its own buckets. At most 16.
     #[serde(default)]
     #[schemars(length(max = 16), extend("x-kubernetes-validations" = [{
         "rule": "self.all(ref, ref.group == 'aigateway.envoyproxy.io' && ref.kind == 'AIServiceBackend')",
         "message": "targetRefs must reference AIServiceBackend resources",
     }]))]
     pub(crate) target_refs: Vec<TargetReference>,
-    /// A quota of everything that the backend is asked.
+    /// A quota for all requests to the backend.
     pub(crate) service_quota: Option<ServiceQuota>,
-    /// Quotas of single models.
+    /// Quotas for individual models. At most 128.
     #[serde(default)]
     #[schemars(length(max = 128))]
     pub(crate) per_model_quotas: Vec<PerModelQuota>,
 }
 
-/// A quota of everything that a backend is asked.
+/// A quota for all requests to a backend.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct ServiceQuota {
-    /// What a request counts, as in llmRequestCosts; total_tokens when absent.
-    #[schemars(length(max = EXPRESSION_BYTES))]
+    /// A CEL expression for the amount that a request consumes, as in llmRequestCosts. Defaults to total_tokens.
+    #[schemars(length(max = MAX_EXPRESSION_BYTES))]
     pub(crate) cost_expression: Option<String>,
-    /// How much there is.
+    /// The allowed amount per window.
     pub(crate) quota: QuotaValue,
 }
 
@@ -43,66 +43,67 @@ pub(crate) struct ServiceQuota {
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct PerModelQuota {
-    /// The model, as the backend is asked for it.
+    /// The model name, as sent to the backend.
     #[schemars(length(min = 1, max = 256))]
     pub(crate) model_name: String,
-    /// Its quota.
+    /// The model's quota. A request is admitted if at least one matching bucket has capacity.
     pub(crate) quota: ModelQuota,
 }
 
-/// A model's quota: several buckets, of which one must have room.
+/// A model's quota. A request is admitted if at least one matching bucket has capacity.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct ModelQuota {
-    /// What a request counts, as in llmRequestCosts; total_tokens when absent.
-    #[schemars(length(max = EXPRESSION_BYTES))]
+    /// A CEL expression for the amount that a request consumes, as in llmRequestCosts. Defaults to total_tokens.
+    #[schemars(length(max = MAX_EXPRESSION_BYTES))]
     pub(crate) cost_expression: Option<String>,
-    /// How buckets stand to each other.
+    /// How matching buckets are combined. Shared, the only mode, charges all of them and admits a request while one has
+    /// capacity.
     #[serde(default)]
     pub(crate) mode: QuotaMode,
-    /// The bucket of every request.
+    /// The bucket that applies to every request.
     pub(crate) default_bucket: Option<QuotaValue>,
-    /// Buckets of some requests.
+    /// Buckets for selected requests. At most 128.
     #[serde(default)]
     #[schemars(length(max = 128))]
     pub(crate) bucket_rules: Vec<BucketRule>,
 }
 
-/// How buckets stand to each other.
+/// How matching buckets are combined.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, serde::Serialize, JsonSchema)]
 pub(crate) enum QuotaMode {
-    /// All that match are charged; a request passes while one of them has room.
+    /// All matching buckets are charged. A request is admitted while one of them has capacity.
     #[default]
     Shared,
 }
 
-/// A bucket of some requests.
+/// A bucket for selected requests.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct BucketRule {
-    /// Which requests it is for; all when empty.
+    /// Selects the requests that the bucket applies to. If empty, it applies to all requests. At most 8.
     #[serde(default)]
     #[schemars(length(max = 8))]
     pub(crate) client_selectors: Vec<ClientSelector>,
-    /// How much there is.
+    /// The allowed amount per window.
     pub(crate) quota: QuotaValue,
-    /// Counts, never refuses.
+    /// If true, requests are counted but never refused.
     #[serde(default)]
     pub(crate) shadow_mode: bool,
 }
 
-/// How much there is in which time.
+/// An allowed amount per window.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct QuotaValue {
-    /// How much.
+    /// The amount allowed in each window.
     #[schemars(extend("minimum" = 0))]
     pub(crate) limit: u64,
-    /// In which time.
+    /// The length of the window.
     pub(crate) duration: QuotaDuration,
 }
 
-/// The times of quotas.
+/// The length of a quota window.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
 pub(crate) enum QuotaDuration {
     /// A second.

@@ -1,4 +1,4 @@
-//! References between resources, in the shapes that Gateway API fixed.
+//! References between resources, as defined by Gateway API.
 
 use std::collections::BTreeMap;
 
@@ -7,28 +7,28 @@ use serde::Deserialize;
 
 use super::text::{Group, KindName, Namespace, ObjectName, SectionName};
 
-/// Where a route attaches.
+/// A reference to the Gateway that a route attaches to.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct ParentReference {
-    /// Group of the parent; `gateway.networking.k8s.io`.
+    /// Group of the parent. Defaults to `gateway.networking.k8s.io`.
     #[serde(default = "gateway_group")]
     pub(crate) group: Group,
-    /// Kind of the parent; `Gateway`.
+    /// Kind of the parent. Defaults to `Gateway`.
     #[serde(default = "gateway_kind")]
     pub(crate) kind: KindName,
-    /// Namespace of the parent; the route's own when absent.
+    /// Namespace of the parent. Defaults to the route's namespace.
     pub(crate) namespace: Option<Namespace>,
     /// Name of the parent.
     pub(crate) name: ObjectName,
-    /// The one listener to attach to; all when absent.
+    /// Name of the listener to attach to. Defaults to all listeners.
     pub(crate) section_name: Option<SectionName>,
-    /// The one port to attach to; all when absent.
+    /// Attaches the route only to listeners on this port. Defaults to all ports.
     #[schemars(range(min = 1, max = 65535))]
     pub(crate) port: Option<u16>,
 }
 
-/// What a policy is for, in its own namespace.
+/// The target of a policy, in the policy's namespace.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct TargetReference {
@@ -40,7 +40,7 @@ pub(crate) struct TargetReference {
     pub(crate) name: ObjectName,
 }
 
-/// What a policy of Envoy Gateway is for, in its own namespace.
+/// The target of an Envoy Gateway policy, in the policy's namespace.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct PolicyTarget {
@@ -50,42 +50,42 @@ pub(crate) struct PolicyTarget {
     pub(crate) kind: KindName,
     /// Name of the target.
     pub(crate) name: ObjectName,
-    /// A part of the target: a rule of a route.
+    /// A section of the target, such as a rule of a route.
     pub(crate) section_name: Option<SectionName>,
 }
 
-/// What a policy of Envoy Gateway is for, by its labels.
+/// Selects the targets of an Envoy Gateway policy by label.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct TargetSelector {
     /// Group of the targets.
     #[serde(default = "gateway_group")]
-    #[expect(dead_code, reason = "the kind says enough")]
+    #[expect(dead_code, reason = "the kind alone identifies the targets")]
     pub(crate) group: Group,
     /// Kind of the targets.
     pub(crate) kind: KindName,
-    /// The labels that they have.
+    /// Labels that a target must all have.
     #[serde(default)]
     pub(crate) match_labels: BTreeMap<String, String>,
-    /// What else their labels are.
+    /// Label conditions that must all match.
     #[serde(default)]
     pub(crate) match_expressions: Vec<LabelExpression>,
 }
 
-/// Labels that are asked for.
+/// A Kubernetes label selector.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct LabelSelector {
-    /// Each has this value.
+    /// Labels that an object must all have.
     #[serde(default)]
     pub(crate) match_labels: BTreeMap<String, String>,
-    /// What else they are.
+    /// Label conditions that must all match.
     #[serde(default)]
     pub(crate) match_expressions: Vec<LabelExpression>,
 }
 
 impl LabelSelector {
-    /// Whether an object with these labels is meant.
+    /// Whether the selector matches an object with these labels.
     pub(crate) fn fits(&self, labels: &BTreeMap<String, String>) -> bool {
         let holds = |LabelExpression { key, operator, values }: &LabelExpression| {
             let value = labels.get(key);
@@ -105,29 +105,29 @@ impl LabelSelector {
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct LabelExpression {
-    /// Its name.
+    /// The label key.
     pub(crate) key: String,
-    /// What is asked of it.
+    /// How the label is compared with `values`.
     pub(crate) operator: LabelOperator,
-    /// The values that are meant.
+    /// The values for In and NotIn.
     #[serde(default)]
     pub(crate) values: Vec<String>,
 }
 
-/// What is asked of a label.
+/// A label selector operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
 pub(crate) enum LabelOperator {
-    /// One of the values.
+    /// The label has one of the values.
     In,
-    /// None of them, or no such label.
+    /// The label has none of the values, or is missing.
     NotIn,
-    /// Any value.
+    /// The label is present.
     Exists,
-    /// No such label.
+    /// The label is missing.
     DoesNotExist,
 }
 
-/// An object in the same namespace.
+/// A reference to an object in the same namespace.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct LocalReference {
@@ -139,24 +139,24 @@ pub(crate) struct LocalReference {
     pub(crate) name: ObjectName,
 }
 
-/// A Secret, or what stands for one.
+/// A reference to a Secret.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct SecretReference {
-    /// Group of the object; empty for the core group.
+    /// Group of the object. Defaults to the core group (empty).
     #[serde(default = "core_group")]
     pub(crate) group: Group,
-    /// Kind of the object; `Secret`.
+    /// Kind of the object. Defaults to `Secret`.
     #[serde(default = "secret_kind")]
     pub(crate) kind: KindName,
     /// Name of the object.
     pub(crate) name: ObjectName,
-    /// Namespace of the object; the referring object's own when absent. Another one needs a ReferenceGrant there.
+    /// Namespace of the object. Defaults to the local namespace. Another namespace must have a ReferenceGrant.
     pub(crate) namespace: Option<Namespace>,
 }
 
 impl SecretReference {
-    /// A Secret of the same namespace.
+    /// Refers to a Secret in the same namespace.
     pub(crate) fn local(name: &str) -> Self {
         Self { group: core_group(), kind: secret_kind(), name: ObjectName(name.to_owned()), namespace: None }
     }

@@ -1,4 +1,4 @@
-//! ReferenceGrant of Gateway API: who may refer into its namespace.
+//! ReferenceGrant (Gateway API): allows references from other namespaces.
 
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -7,19 +7,19 @@ use super::definition::{Definition, definition_of_spec};
 use super::text::{Group, KindName, Namespace, ObjectName};
 use super::{GATEWAY_GROUP, Resource};
 
-/// Lets objects elsewhere refer to objects here.
+/// Allows objects in other namespaces to refer to objects in this namespace.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct ReferenceGrantSpec {
-    /// Who may refer.
+    /// The objects that may refer to this namespace. From 1 to 16.
     #[schemars(length(min = 1, max = 16))]
     pub(crate) from: Vec<GrantFrom>,
-    /// To what.
+    /// The objects that may be referenced. From 1 to 16.
     #[schemars(length(min = 1, max = 16))]
     pub(crate) to: Vec<GrantTo>,
 }
 
-/// Who may refer.
+/// Objects that may refer to the grant's namespace.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct GrantFrom {
@@ -31,15 +31,15 @@ pub(crate) struct GrantFrom {
     pub(crate) namespace: Namespace,
 }
 
-/// What may be referred to.
+/// Objects that may be referenced.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct GrantTo {
-    /// Group of the object referred to.
+    /// Group of the referenced object.
     pub(crate) group: Group,
-    /// Kind of the object referred to.
+    /// Kind of the referenced object.
     pub(crate) kind: KindName,
-    /// Its name; every one when absent.
+    /// Name of the referenced object. Defaults to all objects of the kind.
     pub(crate) name: Option<ObjectName>,
 }
 

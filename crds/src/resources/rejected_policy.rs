@@ -1,36 +1,36 @@
-//! What is left of a policy that did not pass its checks: whom it was to protect.
+//! Records the targets of a policy that failed validation, so that they fail closed.
 //!
-//! A BackendSecurityPolicy or BackendTLSPolicy with a mistake must not become a backend that is called without a
-//! credential or in the clear. So its targets are remembered, as far as they can be read, and left out. The same goes for
-//! Envoy Gateway's SecurityPolicy, and for a ClientTrafficPolicy that asks clients for certificates: what it was to guard is not opened unguarded.
+//! An invalid BackendSecurityPolicy or BackendTLSPolicy must not result in a backend that is called without a
+//! credential or in plaintext. Its targets are therefore extracted, as far as possible, and disabled. The same applies
+//! to a SecurityPolicy, and to a ClientTrafficPolicy that requires client certificates.
 
 use serde_json::Value;
 
-/// A policy that was rejected.
+/// A policy that failed validation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RejectedPolicy {
     pub(crate) kind: Protection,
-    /// Kind and name of each target that could be read.
+    /// The kind and name of each target that could be parsed.
     pub(crate) targets: Vec<(String, String)>,
 }
 
-/// What the policy was to give.
+/// The protection that the policy was meant to provide.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Protection {
     Credential,
     Tls,
-    /// The check of who calls.
+    /// Client authentication.
     Access,
 }
 
 impl RejectedPolicy {
-    /// What is left of an object, if it is such a policy.
+    /// Extracts the targets of `object`. Returns `None` if it is not a policy that protects its targets.
     pub(crate) fn read(kind: &str, object: &Value) -> Option<Self> {
         let kind = match kind {
             "BackendSecurityPolicy" => Protection::Credential,
             "BackendTLSPolicy" => Protection::Tls,
             "SecurityPolicy" => Protection::Access,
-            // Clients were to show certificates.
+            // The policy requires client certificates.
             "ClientTrafficPolicy" if !object["spec"]["tls"]["clientValidation"].is_null() => {
                 Protection::Access
             }

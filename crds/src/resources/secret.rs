@@ -1,4 +1,4 @@
-//! Secret of the core group.
+//! Secret (core API group).
 
 use std::collections::BTreeMap;
 
@@ -16,20 +16,20 @@ use crate::snapshot::Sensitive;
 #[derive(Clone, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct SecretContent {
-    /// What the content is for.
+    /// The type of the Secret, such as `kubernetes.io/tls`.
     #[serde(rename = "type")]
     pub(crate) secret_type: Option<String>,
-    /// Values in base64.
+    /// Base64-encoded values by key.
     #[serde(default)]
     pub(crate) data: BTreeMap<String, String>,
-    /// Values as they are; they win over `data`.
+    /// Plain-text values by key. They take precedence over `data`.
     #[serde(default)]
     pub(crate) string_data: BTreeMap<String, String>,
-    /// Can't be changed, only replaced.
+    /// If true, the Secret can be replaced but not updated.
     pub(crate) immutable: Option<bool>,
 }
 
-/// Why a key of a Secret gives nothing.
+/// The reason why a value of a Secret cannot be used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Unusable {
     Missing,
@@ -50,17 +50,17 @@ impl Unusable {
 }
 
 impl SecretContent {
-    /// True when it has a key, whatever stands there.
+    /// Whether the Secret contains `key`, regardless of its value.
     pub(crate) fn has(&self, key: &str) -> bool {
         self.string_data.contains_key(key) || self.data.contains_key(key)
     }
 
-    /// Every key, once, in order.
+    /// Returns the distinct keys, sorted.
     pub(crate) fn keys(&self) -> std::collections::BTreeSet<&str> {
         self.data.keys().chain(self.string_data.keys()).map(String::as_str).collect()
     }
 
-    /// Where a key stands, or should.
+    /// Returns the field path of `key`. A missing key is located under `data`.
     pub(crate) fn field(&self, key: &str) -> String {
         let of = if self.string_data.contains_key(key) { "stringData" } else { "data" };
         let mut path = of.to_owned();
@@ -68,7 +68,7 @@ impl SecretContent {
         path
     }
 
-    /// The text of a key. Space around it is cut: keys are often written with `echo`, and none contains space.
+    /// Returns the value of `key`, trimmed: credentials contain no whitespace, but `echo` often adds a newline.
     pub(crate) fn text(&self, key: &str) -> Result<Sensitive, Unusable> {
         let text = match (self.string_data.get(key), self.data.get(key)) {
             (Some(text), _) => text.clone(),

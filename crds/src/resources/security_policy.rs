@@ -1,4 +1,4 @@
-//! SecurityPolicy of Envoy Gateway, as far as it says who calls: tokens and API keys.
+//! SecurityPolicy (Envoy Gateway). JWT authentication, API key authentication and CORS are supported.
 
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -8,234 +8,236 @@ use super::reference::{PolicyTarget, SecretReference, TargetSelector};
 use super::text::{GatewayDuration, HeaderName, ObjectName, Untyped};
 use super::{ENVOY_GROUP, Resource};
 
-/// What callers of some routes have to prove. What asks for any other check closes the targets.
+/// Client authentication for routes. A policy that requires an unsupported check disables its targets.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-preserve-unknown-fields" = true))]
 pub struct SecurityPolicySpec {
-    /// What it is for; in older manifests.
+    /// A single target, as used in older manifests.
     pub(crate) target_ref: Option<PolicyTarget>,
-    /// What it is for.
+    /// The resources that the policy applies to. At most 16.
     #[serde(default)]
     #[schemars(length(max = 16))]
     pub(crate) target_refs: Vec<PolicyTarget>,
-    /// What it is for, by labels.
+    /// Selects the targets by label. At most 16.
     #[serde(default)]
     #[schemars(length(max = 16))]
     pub(crate) target_selectors: Vec<TargetSelector>,
-    /// A token of one of several issuers.
+    /// JWT authentication.
     pub(crate) jwt: Option<Jwt>,
-    /// A key of a list.
+    /// API key authentication.
     pub(crate) api_key_auth: Option<ApiKeyAuth>,
-    /// Which pages of other sites may call.
+    /// Cross-origin resource sharing (CORS).
     pub(crate) cors: Option<CorsText>,
 }
 
-/// What browsers are told of pages of other sites (Fetch, CORS protocol).
+/// CORS settings (Fetch standard, CORS protocol).
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct CorsText {
-    /// Their origins, such as `https://example.com`; `*` stands for any run of characters.
+    /// The allowed origins, such as `https://example.com`. `*` matches any sequence of characters. At most 64.
     #[serde(default)]
     #[schemars(length(max = 64))]
     pub(crate) allow_origins: Vec<String>,
-    /// The methods that they may use.
+    /// The allowed methods.
     #[serde(default)]
     pub(crate) allow_methods: Vec<String>,
-    /// The headers that they may send.
+    /// The allowed request headers.
     #[serde(default)]
     pub(crate) allow_headers: Vec<String>,
-    /// The headers of answers that they may read.
+    /// The response headers that scripts may read.
     #[serde(default)]
     pub(crate) expose_headers: Vec<String>,
-    /// For how long browsers may remember it.
+    /// How long browsers may cache a preflight response.
     pub(crate) max_age: Option<GatewayDuration>,
-    /// Whether they may send cookies and logins.
+    /// Whether requests may include credentials, such as cookies.
     #[serde(default)]
     pub(crate) allow_credentials: bool,
 }
 
-/// The fields that are read.
+/// The supported fields.
 pub(crate) const READ_FIELDS: [&str; 6] =
     ["targetRef", "targetRefs", "targetSelectors", "jwt", "apiKeyAuth", "cors"];
-/// The fields without which nobody more is let in.
+/// Unsupported fields that are safe to ignore, because ignoring them admits no additional clients.
 pub(crate) const HARMLESS_FIELDS: [&str; 2] = ["csrf", "mergeType"];
 
-/// A token of one of several issuers.
+/// JWT authentication settings.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct Jwt {
-    /// A request without a token passes.
+    /// If true, requests without a token are allowed. An invalid token is always refused.
     #[serde(default)]
     pub(crate) optional: bool,
-    /// The issuers.
+    /// The accepted token providers, from 1 to 4.
     #[schemars(length(min = 1, max = 4))]
     pub(crate) providers: Vec<JwtProvider>,
 }
 
-/// An issuer.
+/// A JWT provider.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 #[schemars(extend("x-kubernetes-validations" = [{
     "rule": "has(self.remoteJWKS) != has(self.localJWKS)",
-    "message": "exactly one of remoteJWKS and localJWKS",
+    "message": "must have exactly one of remoteJWKS, localJWKS",
 }]))]
 pub(crate) struct JwtProvider {
-    /// Its name in the policy.
+    /// Name of the provider within the policy.
     #[schemars(length(min = 1, max = 253))]
     pub(crate) name: String,
-    /// What `iss` must be; not checked when absent.
+    /// The required `iss` claim. If not set, the issuer is not checked.
     #[schemars(length(max = 253))]
     pub(crate) issuer: Option<String>,
-    /// Of what `aud` must have one; not checked when empty.
+    /// The `aud` claim must contain one of these. If empty, the audience is not checked. At most 8.
     #[serde(default)]
     #[schemars(length(max = 8))]
     pub(crate) audiences: Vec<String>,
-    /// Keys to be fetched.
+    /// A key set that is fetched from a URL.
     #[serde(rename = "remoteJWKS")]
     pub(crate) remote_jwks: Option<RemoteJwks>,
-    /// Keys that are here.
+    /// A key set that is given inline or in a ConfigMap.
     #[serde(rename = "localJWKS")]
     pub(crate) local_jwks: Option<LocalJwks>,
-    /// Claims that go into headers.
+    /// Claims to copy to request headers. At most 32.
     #[serde(default)]
     #[schemars(length(max = 32))]
     pub(crate) claim_to_headers: Vec<ClaimToHeader>,
-    /// Routes see the headers that claims make. They always do here: who calls is known before the route.
-    #[expect(dead_code, reason = "as the gateway does it anyway")]
+    /// Lets routes match on headers set from claims. Has no effect: Tollgate always authenticates before routing.
+    #[expect(dead_code, reason = "authentication always precedes routing")]
     pub(crate) recompute_route: Option<bool>,
-    /// Where the token stands; `Authorization: Bearer` or the query's `access_token` when absent.
+    /// Where to look for the token. Defaults to `Authorization: Bearer` and the query parameter `access_token`.
     pub(crate) extract_from: Option<JwtExtractor>,
 }
 
-/// Keys to be fetched.
+/// A JSON Web Key Set (JWKS) that is fetched from a URL.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct RemoteJwks {
-    /// Where they are.
+    /// The HTTP or HTTPS URL of the key set.
     #[schemars(length(min = 1, max = 253), regex(pattern = "^https?://[^/?#]+"))]
     pub(crate) uri: String,
-    /// Ways to get there; not served.
+    /// A backend to fetch the key set from. Not supported.
     pub(crate) backend_ref: Option<Untyped>,
-    /// Ways to get there; not served.
+    /// Backends to fetch the key set from. Not supported.
     pub(crate) backend_refs: Option<Untyped>,
-    /// Settings of the way; not served.
+    /// Connection settings for those backends. Not supported.
     pub(crate) backend_settings: Option<Untyped>,
-    /// How long they are kept; the gateway decides.
+    /// How long to cache the key set. Not supported: the gateway chooses the duration.
     pub(crate) cache_duration: Option<Untyped>,
 }
 
-/// Keys that are here.
+/// A JSON Web Key Set (JWKS) that is given inline or in a ConfigMap.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 #[schemars(extend("x-kubernetes-validations" = [{
     "rule": "self.type == 'Inline' ? has(self.inline) && !has(self.valueRef) : has(self.valueRef) && !has(self.inline)",
-    "message": "Inline comes with inline, ValueRef with valueRef",
+    "message": "Inline requires only inline, and ValueRef requires only valueRef",
 }]))]
 pub(crate) struct LocalJwks {
-    /// Where they are.
+    /// The source of the key set. Defaults to Inline.
     #[serde(default, rename = "type")]
-    #[expect(dead_code, reason = "checked against the two fields by a rule")]
+    #[expect(dead_code, reason = "a schema rule validates it against the other fields")]
     pub(crate) jwks_type: LocalJwksType,
-    /// The keys, as JSON.
+    /// The key set as JSON, for type Inline.
     pub(crate) inline: Option<String>,
-    /// A ConfigMap that holds them under `jwks`, or as its first value.
+    /// The ConfigMap that holds the key set under the key `jwks`, or as its first value. For type ValueRef.
     pub(crate) value_ref: Option<ValueReference>,
 }
 
-/// Where keys are.
+/// The source of a local key set.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, serde::Serialize, JsonSchema)]
 pub(crate) enum LocalJwksType {
-    /// In the policy.
+    /// The `inline` field.
     #[default]
     Inline,
-    /// In a ConfigMap.
+    /// A ConfigMap.
     ValueRef,
 }
 
-/// A ConfigMap in the same namespace.
+/// A reference to a ConfigMap in the same namespace.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct ValueReference {
-    /// Group of the object; empty.
+    /// Group of the object: the core group (empty).
     pub(crate) group: Option<String>,
-    /// Kind of the object; `ConfigMap`.
+    /// Kind of the object: `ConfigMap`.
     pub(crate) kind: Option<String>,
     /// Name of the object.
     pub(crate) name: ObjectName,
 }
 
-/// A claim that goes into a header.
+/// Copies a JWT claim to a request header.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct ClaimToHeader {
-    /// The header.
+    /// Name of the header to set.
     pub(crate) header: HeaderName,
-    /// The claim, with a dot between the names of its levels.
+    /// Name of the claim, with dots between nested names.
     #[schemars(length(min = 1, max = 253))]
     pub(crate) claim: String,
 }
 
-/// Where a token stands.
+/// The locations of a JWT in a request.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct JwtExtractor {
-    /// In headers.
+    /// Headers that may carry the token. At most 16.
     #[serde(default)]
     #[schemars(length(max = 16))]
     pub(crate) headers: Vec<JwtHeader>,
-    /// In cookies.
+    /// Cookies that may carry the token. At most 16.
     #[serde(default)]
     #[schemars(length(max = 16))]
     pub(crate) cookies: Vec<String>,
-    /// In the query.
+    /// Query parameters that may carry the token. At most 16.
     #[serde(default)]
     #[schemars(length(max = 16))]
     pub(crate) params: Vec<String>,
 }
 
-/// A header with a token.
+/// A header that carries a JWT.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct JwtHeader {
-    /// Its name.
+    /// Name of the header.
     pub(crate) name: HeaderName,
-    /// What stands before the token.
+    /// The prefix before the token, such as `Bearer `.
     pub(crate) value_prefix: Option<String>,
 }
 
-/// A key of a list.
+/// API key authentication settings.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct ApiKeyAuth {
-    /// Secrets whose values are keys, each under its client's id.
+    /// Secrets that hold the API keys. In each entry, the key is a client ID and the value is that client's API key.
+    /// From 1 to 64.
     #[schemars(length(min = 1, max = 64))]
     pub(crate) credential_refs: Vec<SecretReference>,
-    /// Where the key stands; the first place that has one counts.
+    /// Where to look for the API key. The first location that has one is used. Each item sets exactly one field. From 1
+    /// to 16.
     #[schemars(length(min = 1, max = 16))]
     pub(crate) extract_from: Vec<ExtractFrom>,
-    /// The header that tells the upstream the client's id.
+    /// Name of a header in which to send the client ID to the upstream.
     #[serde(rename = "forwardClientIDHeader")]
     pub(crate) forward_client_id_header: Option<HeaderName>,
-    /// The upstream does not see the key.
+    /// If true, the API key is removed before the request is forwarded.
     #[serde(default)]
     pub(crate) sanitize: bool,
 }
 
-/// Where a key stands: one of three.
+/// The locations of an API key in a request. Exactly one field must be set.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 #[schemars(extend("minProperties" = 1, "maxProperties" = 1))]
 pub(crate) struct ExtractFrom {
-    /// In headers.
+    /// Headers that may carry the key. At most 16.
     #[serde(default)]
     #[schemars(length(max = 16))]
     pub(crate) headers: Vec<HeaderName>,
-    /// In the query.
+    /// Query parameters that may carry the key. At most 16.
     #[serde(default)]
     #[schemars(length(max = 16))]
     pub(crate) params: Vec<String>,
-    /// In cookies.
+    /// Cookies that may carry the key. At most 16.
     #[serde(default)]
     #[schemars(length(max = 16))]
     pub(crate) cookies: Vec<String>,

@@ -1,4 +1,4 @@
-//! Service of the core group, as far as it says what its ports are called and where else it leads.
+//! Service (core API group). Only the ports and the external name are used.
 
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -6,38 +6,38 @@ use serde::Deserialize;
 use super::Resource;
 use super::definition::{Definition, definition_of_spec};
 
-/// A Service. What else is in it is for those who make its addresses.
+/// The spec of a Service. Other fields are ignored.
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-preserve-unknown-fields" = true))]
 pub struct ServiceSpec {
-    /// `ExternalName` leads to another host.
+    /// The type of the Service. `ExternalName` makes it an alias for another host.
     #[serde(rename = "type")]
     pub(crate) service_type: Option<String>,
-    /// That host.
+    /// The host of an `ExternalName` Service.
     pub(crate) external_name: Option<String>,
-    /// Its ports.
+    /// The ports of the Service.
     #[serde(default)]
     pub(crate) ports: Vec<ServicePort>,
 }
 
-/// One port.
+/// A port of a Service.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-preserve-unknown-fields" = true))]
 pub(crate) struct ServicePort {
-    /// What its EndpointSlices call it; may be absent where there is one port.
+    /// The name of the port, which EndpointSlices also use. Optional if the Service has only one port.
     #[serde(default)]
     pub(crate) name: String,
-    /// By which it is referred to.
+    /// The port number that backend references use.
     #[schemars(range(min = 1, max = 65535))]
     pub(crate) port: u16,
-    /// What is spoken there.
+    /// The application protocol of the port.
     pub(crate) app_protocol: Option<String>,
 }
 
 impl ServiceSpec {
-    /// The host that it leads to, where it is only a name for one.
+    /// Returns the target host if this is an `ExternalName` Service.
     pub(crate) fn external(&self) -> Option<&str> {
         self.external_name.as_deref().filter(|_| self.service_type.as_deref() == Some("ExternalName"))
     }

@@ -1,4 +1,4 @@
-//! Texts of a fixed form that several kinds use, each with its pattern and bounds in one place.
+//! String types that several kinds share, each with its pattern and length limits.
 
 use std::borrow::Cow;
 use std::time::Duration;
@@ -7,18 +7,18 @@ use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::Deserialize;
 use serde_json::Value;
 
-/// A label or dotted name, as objects are named.
+/// A DNS subdomain, as used for object names.
 pub(crate) const DNS_NAME: &str = r"^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$";
-/// A single label, as namespaces are named.
+/// A DNS label, as used for namespace names.
 pub(crate) const DNS_LABEL: &str = r"^[a-z0-9]([-a-z0-9]*[a-z0-9])?$";
-/// A host, or `*.` and a host.
+/// A hostname with an optional `*.` prefix.
 const HOSTNAME: &str = r"^(\*\.)?[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$";
-/// A duration of Gateway API (GEP-2257).
+/// A Gateway API duration (GEP-2257).
 const DURATION: &str = r"^([0-9]{1,5}(h|m|s|ms)){1,4}$";
-/// A header's name (RFC 9110 token).
+/// A header name (RFC 9110 token).
 const HEADER_NAME: &str = r"^[A-Za-z0-9!#$%&'*+\-.^_\x60|~]+$";
 
-/// Declares a text with its schema; the schema is the only place where its form is written.
+/// Declares a string newtype with its schema, which is the only definition of its format.
 macro_rules! text {
     ($(#[$doc:meta])* $name:ident: $schema:tt) => {
         $(#[$doc])*
@@ -64,11 +64,11 @@ text! {
     Group: {"type": "string", "maxLength": 253, "pattern": r"^$|^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$"}
 }
 text! {
-    /// A Kind.
+    /// A resource kind.
     KindName: {"type": "string", "minLength": 1, "maxLength": 63, "pattern": r"^[a-zA-Z]([-a-zA-Z0-9]*[a-zA-Z0-9])?$"}
 }
 text! {
-    /// A host name, or a wildcard over one.
+    /// A hostname with an optional wildcard prefix.
     Hostname: {"type": "string", "minLength": 1, "maxLength": 253, "pattern": HOSTNAME}
 }
 text! {
@@ -80,51 +80,51 @@ text! {
     HeaderName: {"type": "string", "minLength": 1, "maxLength": 256, "pattern": HEADER_NAME}
 }
 text! {
-    /// A length of time, such as `30s` or `1h30m`.
+    /// A duration, such as `30s` or `1h30m`.
     GatewayDuration: {"type": "string", "pattern": DURATION}
 }
 
 text! {
-    /// A name that budgets are divided by: short enough for the key of a bucket.
+    /// A value that budgets can be split by. It is short enough for a bucket key.
     NameText: {"type": "string", "minLength": 1, "maxLength": 128}
 }
 text! {
-    /// A text in which `*` stands for any run of characters.
+    /// A string in which `*` matches any sequence of characters.
     Pattern: {"type": "string", "minLength": 1, "maxLength": 256}
 }
 text! {
-    /// A day, such as `2026-01-31`.
+    /// A date, such as `2026-01-31`.
     DateText: {"type": "string", "pattern": r"^[0-9]{4}-[0-9]{2}-[0-9]{2}$"}
 }
 text! {
-    /// A price without its currency, such as `1.25`: a text, since numbers with a point lose digits.
+    /// A price without a currency, such as `1.25`. It is a string because floating-point numbers lose precision.
     PriceText: {"type": "string", "minLength": 1, "maxLength": 32, "pattern": r"^[0-9]+(\.[0-9]+)?$"}
 }
 text! {
-    /// An amount, such as `100000`, `10M` or `250.00 USD`; a number is read as its text.
+    /// An amount, such as `100000`, `10M` or `250.00 USD`. An integer is converted to a string.
     AmountText: {"x-kubernetes-int-or-string": true, "x-kubernetes-validations": [{
         "rule": "string(self) != '' && !string(self).startsWith('-')",
-        "message": "must be a whole number that is not negative, or a text",
+        "message": "must be a non-negative integer or a non-empty string",
     }]}
 }
 text! {
-    /// A day of the month or of the week, such as `15` or `Wednesday`; a number is read as its text.
+    /// A day of the month or week, such as `15` or `Wednesday`. An integer is converted to a string.
     DayText: {"x-kubernetes-int-or-string": true, "x-kubernetes-validations": [{
         "rule": "string(self).matches('^([1-9]|[12][0-9]|3[01]|(Mon|Tues|Wednes|Thurs|Fri|Satur|Sun)day)$')",
-        "message": "must be a day of the month from 1 to 31, or one of the week such as Monday",
+        "message": "must be a day of the month from 1 to 31, or a weekday name such as Monday",
     }]}
 }
 
 text! {
-    /// A number of bytes, such as `50Mi`; a number is read as its text.
+    /// A number of bytes, such as `50Mi`. An integer is converted to a string.
     QuantityText: {"x-kubernetes-int-or-string": true, "x-kubernetes-validations": [{
         "rule": "type(self) == string ? self.matches(r\"^[1-9][0-9]*([EPTGMK]i|[EPTGMk])?$\") : type(self) == int",
-        "message": "must be a whole number, with a unit such as Mi or M",
+        "message": "must be an integer with an optional unit such as Mi or M",
     }]}
 }
 
 impl QuantityText {
-    /// The number; none where it is not one that a machine can hold.
+    /// Returns the number of bytes, or `None` if the quantity is invalid or overflows `u64`.
     pub(crate) fn bytes(&self) -> Option<u64> {
         let digits = self.0.find(|c: char| !c.is_ascii_digit()).unwrap_or(self.0.len());
         let (number, unit) = self.0.split_at(digits);
@@ -145,7 +145,7 @@ impl QuantityText {
 }
 
 impl DayText {
-    /// Its number in the month, or in the week from Monday on; its form was checked.
+    /// Returns the day of the month, or the day of the week with Monday as 1. The schema has validated the format.
     pub(crate) fn number(&self) -> i8 {
         const WEEK: [&str; 7] = ["Mon", "Tues", "Wednes", "Thurs", "Fri", "Satur", "Sun"];
         match self.0.strip_suffix("day") {
@@ -156,7 +156,7 @@ impl DayText {
 }
 
 impl GatewayDuration {
-    /// The length; the pattern was checked, so that this can't fail on a loaded resource.
+    /// Converts to a `Duration`. Cannot fail, because the schema has validated the format.
     pub(crate) fn length(&self) -> Duration {
         let mut total_ms: u64 = 0;
         let mut rest = self.0.as_str();
@@ -180,7 +180,7 @@ fn unit_ms(unit: &str) -> u64 {
     }
 }
 
-/// An object of another project whose fields we neither read nor judge.
+/// A value defined by another project, which is neither parsed nor validated.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(transparent)]
 pub(crate) struct Untyped(pub(crate) Value);

@@ -1,5 +1,5 @@
-//! A value against a shape, as an API server does it: nulls dropped, defaults filled in, unknown fields refused, and
-//! rules evaluated only where the value's own form is right. Every fault is found, not only the first.
+//! Validates a value against a schema the way a Kubernetes API server does: drops nulls, applies defaults, rejects
+//! unknown fields, and evaluates CEL rules only on otherwise valid values. Reports all errors, not only the first.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock};
@@ -11,10 +11,10 @@ use super::date_time;
 use super::shape::{ListShape, ObjectShape, Rule, Shape, ShapeKind, TextShape, Unique};
 use crate::problem::shown;
 
-/// A value that does not fit.
+/// A value that violates the schema.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Fault {
-    /// `spec.rules[0].name`
+    /// The field path, such as `spec.rules[0].name`.
     pub(crate) path: String,
     pub(crate) value: String,
     pub(crate) expected: String,
@@ -22,11 +22,13 @@ pub(crate) struct Fault {
 
 static ENVIRONMENT: LazyLock<Arc<Env>> = LazyLock::new(|| Arc::new(Env::stdlib()));
 
-/// The text that stands at a path, where something else was read from it.
+/// Returns the source text at a field path, if that text was parsed as something other than a string.
 pub(crate) type Texts<'a> = &'a dyn Fn(&str) -> Option<&'a str>;
 
-/// Checks `value` and fills its defaults in. `path` is where it stands in its document. Where a text is due and
-/// `texts` has one, it is taken: a variable's value may look like a number, or like nothing.
+/// Validates `value` and applies its defaults. `path` is its location in the document.
+///
+/// Where the schema expects a string and `texts` has one, that string replaces the value: a substituted variable may
+/// look like a number or null.
 pub(crate) fn check(value: &mut Value, shape: &Shape, path: &str, texts: Texts<'_>) -> Vec<Fault> {
     let mut checker = Checker { path: path.to_owned(), faults: Vec::new(), texts };
     checker.value(value, shape);
@@ -103,7 +105,7 @@ impl Checker<'_> {
                 (None, Some(others)) => self.at_key(name, |checker| checker.value(value, others)),
                 (None, None) => {
                     let known: Vec<&str> = shape.fields.keys().map(String::as_str).collect();
-                    let expected = format!("no such field; known are {}", known.join(", "));
+                    let expected = format!("a known field name ({})", known.join(", "));
                     let brief = brief(value);
                     self.at_key(name, |checker| checker.fault(brief, expected));
                 }
@@ -114,7 +116,7 @@ impl Checker<'_> {
     fn list(&mut self, items: &mut [Value], shape: &ListShape) {
         if items.len() < shape.least || items.len() > shape.most {
             self.fault(format!("{} entries", items.len()), count("entr", shape.least, shape.most));
-            // A list far too long is not worth a fault for each entry.
+            // Skip the items, so that an oversized list does not produce an error for each.
             return;
         }
         let mut seen = BTreeSet::new();
@@ -124,10 +126,10 @@ impl Checker<'_> {
             self.value(item, &shape.item);
             let key = match &shape.unique {
                 Unique::Nothing => None,
-                Unique::Items => Some((item.to_string(), "entries that differ".to_owned())),
+                Unique::Items => Some((item.to_string(), "unique entries".to_owned())),
                 Unique::By(keys) => {
                     let key: Vec<String> = keys.iter().map(|key| item[key].to_string()).collect();
-                    Some((key.join(" "), format!("entries that differ in {}", keys.join(", "))))
+                    Some((key.join(" "), format!("entries with unique {}", keys.join(", "))))
                 }
             };
             if let Some((key, expected)) = key
@@ -146,15 +148,15 @@ impl Checker<'_> {
         } else if chars < shape.least || chars > shape.most {
             self.fault(format!("{chars} characters"), count("character", shape.least, shape.most));
         } else if let Some(pattern) = shape.pattern.as_ref().filter(|pattern| !pattern.is_match(value)) {
-            self.fault(shown(value), format!("a text that fits {pattern}"));
+            self.fault(shown(value), format!("a string matching {pattern}"));
         } else if shape.date_time && date_time::seconds(value).is_none() {
-            self.fault(shown(value), "a moment such as 2026-01-31T12:00:00Z".to_owned());
+            self.fault(shown(value), "an RFC 3339 timestamp such as 2026-01-31T12:00:00Z".to_owned());
         }
     }
 
     fn rules(&mut self, value: &Value, rules: &[Rule]) {
         let Ok(this) = cel::to_value(value) else {
-            self.fault(brief(value), "a value that rules can be evaluated on".to_owned());
+            self.fault(brief(value), "a value that can be converted to CEL".to_owned());
             return;
         };
         let mut context = Context::with_env(Arc::clone(&ENVIRONMENT));
@@ -169,10 +171,10 @@ impl Checker<'_> {
                     None => self.fault(brief(value), wanted(rule)),
                 },
                 Ok(other) => {
-                    self.fault(brief(value), format!("{} (it gave {:?})", wanted(rule), other.type_of()));
+                    self.fault(brief(value), format!("{} (rule returned {:?})", wanted(rule), other.type_of()));
                 }
                 Err(error) => {
-                    self.fault(brief(value), format!("{} (it failed: {error})", wanted(rule)));
+                    self.fault(brief(value), format!("{} (rule evaluation failed: {error})", wanted(rule)));
                 }
             }
         }
@@ -193,23 +195,23 @@ impl Checker<'_> {
 impl ShapeKind {
     fn wanted(&self) -> String {
         match self {
-            Self::Any => "anything".to_owned(),
+            Self::Any => "any value".to_owned(),
             Self::Object(_) => "a mapping".to_owned(),
             Self::List(_) => "a list".to_owned(),
-            Self::Text(_) => "a text".to_owned(),
+            Self::Text(_) => "a string".to_owned(),
             Self::Integer { least, most } => integers(*least, *most),
             Self::Boolean => "true or false".to_owned(),
-            Self::IntegerOrText => "a whole number that is not negative, or a text".to_owned(),
+            Self::IntegerOrText => "a non-negative integer or a non-empty string".to_owned(),
         }
     }
 }
 
-/// Messages are sentences, as API servers show them.
+/// Adapts a rule's message, which is written for API servers, to follow the word "expected".
 fn wanted(rule: &Rule) -> String {
     format!("this rule to be met: {}", rule.message)
 }
 
-/// Appends a field to a path: `a.b`, or `a[b.c/d]` where the name itself has dots.
+/// Appends a key to a field path: `a.b`, or `a[b.c/d]` if the key contains `.`, `/` or brackets.
 pub(crate) fn push_key(path: &mut String, key: &str) {
     if key.contains(['.', '/', '[', ']']) {
         path.push('[');
@@ -223,7 +225,7 @@ pub(crate) fn push_key(path: &mut String, key: &str) {
     path.push_str(key);
 }
 
-/// Appends an entry to a path: `a[0]`.
+/// Appends an index to a field path: `a[0]`.
 pub(crate) fn push_index(path: &mut String, index: usize) {
     path.push('[');
     path.push_str(&index.to_string());
@@ -232,9 +234,9 @@ pub(crate) fn push_index(path: &mut String, index: usize) {
 
 fn integers(least: i64, most: i64) -> String {
     match (least, most) {
-        (i64::MIN, i64::MAX) => "a whole number".to_owned(),
-        (least, i64::MAX) => format!("a whole number of at least {least}"),
-        (least, most) => format!("a whole number from {least} to {most}"),
+        (i64::MIN, i64::MAX) => "an integer".to_owned(),
+        (least, i64::MAX) => format!("an integer of at least {least}"),
+        (least, most) => format!("an integer from {least} to {most}"),
     }
 }
 
@@ -253,14 +255,14 @@ fn count(noun: &str, least: usize, most: usize) -> String {
     }
 }
 
-/// A value as a problem shows it.
+/// Describes a value briefly, for a problem message.
 pub(crate) fn brief(value: &Value) -> String {
     match value {
-        Value::Null => "nothing".to_owned(),
+        Value::Null => "null".to_owned(),
         Value::Bool(_) | Value::Number(_) => value.to_string(),
-        Value::String(text) if text.is_empty() => "an empty text".to_owned(),
+        Value::String(text) if text.is_empty() => "an empty string".to_owned(),
         Value::String(text) => shown(text),
-        Value::Array(items) => format!("a list of {}", items.len()),
+        Value::Array(items) => format!("a list of length {}", items.len()),
         Value::Object(_) => "a mapping".to_owned(),
     }
 }

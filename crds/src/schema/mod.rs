@@ -1,4 +1,4 @@
-//! What a field may hold, made from its type: one schema for files and for API servers.
+//! Derives schemas from the resource types. One schema serves both manifest files and API servers.
 //!
 //! ```text
 //! Rust type ─ schemars ─▶ JSON Schema ─ structural ─▶ structural schema ─▶ CRD YAML (resources/crd.rs)

@@ -1,4 +1,4 @@
-//! A structural schema, read once for checking: patterns and rules compiled.
+//! A structural schema prepared for validation, with its patterns and CEL rules compiled.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use cel::Program;
 use regex::Regex;
 use serde_json::Value;
 
-/// What a value may be.
+/// The constraints on a value.
 #[derive(Debug, Default)]
 pub(crate) struct Shape {
     pub(crate) kind: ShapeKind,
@@ -14,10 +14,10 @@ pub(crate) struct Shape {
     pub(crate) rules: Vec<Rule>,
 }
 
-/// The kinds of values.
+/// The type of a value, with its type-specific constraints.
 #[derive(Debug, Default)]
 pub(crate) enum ShapeKind {
-    /// Not judged.
+    /// Not validated.
     #[default]
     Any,
     Object(ObjectShape),
@@ -28,22 +28,22 @@ pub(crate) enum ShapeKind {
         most: i64,
     },
     Boolean,
-    /// A whole number or a text, both read as a text.
+    /// An integer or a string. Both are read as a string.
     IntegerOrText,
 }
 
-/// A mapping with named fields, or with free keys.
+/// A mapping with named fields or arbitrary keys.
 #[derive(Debug, Default)]
 pub(crate) struct ObjectShape {
     pub(crate) fields: BTreeMap<String, Shape>,
     pub(crate) required: Vec<String>,
-    /// What free keys hold; none: a field without a name here is refused.
+    /// The schema for additional keys. If `None`, unknown fields are rejected.
     pub(crate) others: Option<Box<Shape>>,
     pub(crate) least: usize,
     pub(crate) most: usize,
 }
 
-/// A list.
+/// The constraints on a list.
 #[derive(Debug)]
 pub(crate) struct ListShape {
     pub(crate) item: Box<Shape>,
@@ -52,7 +52,7 @@ pub(crate) struct ListShape {
     pub(crate) unique: Unique,
 }
 
-/// What may not come twice in a list.
+/// The uniqueness constraint of a list.
 #[derive(Debug)]
 pub(crate) enum Unique {
     Nothing,
@@ -60,7 +60,7 @@ pub(crate) enum Unique {
     By(Vec<String>),
 }
 
-/// A text.
+/// The constraints on a string.
 #[derive(Debug)]
 pub(crate) struct TextShape {
     pub(crate) least: usize,
@@ -75,13 +75,13 @@ pub(crate) struct TextShape {
 pub(crate) struct Rule {
     pub(crate) program: Program,
     pub(crate) message: String,
-    /// The field of `self` that is at fault; `self` where it names none.
+    /// The field of `self` to report on failure. If `None`, `self` is reported.
     pub(crate) field: Option<String>,
 }
 
 impl Shape {
-    /// Reads a structural schema. Schemas are made from our own types, so that a fault in one is a fault of ours;
-    /// a test reads them all.
+    /// Compiles a structural schema. Schemas are derived from this crate's types, so an error is a bug. A test compiles
+    /// them all.
     pub(crate) fn read(schema: &Value) -> Result<Self, String> {
         let kind = match schema["type"].as_str() {
             Some("object") => ShapeKind::Object(object(schema)?),
@@ -94,7 +94,7 @@ impl Shape {
             Some("boolean") => ShapeKind::Boolean,
             None if schema["x-kubernetes-int-or-string"] == true => ShapeKind::IntegerOrText,
             None if schema["x-kubernetes-preserve-unknown-fields"] == true => ShapeKind::Any,
-            Some(_) | None => return Err(format!("a schema of no known type: {schema}")),
+            Some(_) | None => return Err(format!("unsupported schema type: {schema}")),
         };
         let default = schema.get("default").cloned();
         let rules = schema["x-kubernetes-validations"].as_array();
@@ -151,8 +151,8 @@ fn text(schema: &Value) -> Result<TextShape, String> {
 }
 
 fn rule(rule: &Value) -> Result<Rule, String> {
-    let text = rule["rule"].as_str().ok_or("a rule without text")?;
-    let message = rule["message"].as_str().ok_or("a rule without a message")?;
+    let text = rule["rule"].as_str().ok_or("validation rule has no expression")?;
+    let message = rule["message"].as_str().ok_or("validation rule has no message")?;
     let program = Program::compile(text).map_err(|error| format!("{text}: {error}"))?;
     let field = rule["fieldPath"].as_str().map(|path| path.trim_start_matches('.').to_owned());
     Ok(Rule { program, message: message.to_owned(), field })

@@ -1,10 +1,10 @@
-//! From the JSON Schema that schemars makes to the structural form that API servers take: no references, no null
-//! types, enums as lists, integers with bounds, and nothing that a structural schema forbids.
+//! Converts the JSON Schema from schemars to a Kubernetes structural schema: no references, no null types, enums as
+//! value lists, integers with bounds, and no keywords that structural schemas forbid.
 
 use schemars::{JsonSchema, generate::SchemaSettings};
 use serde_json::{Map, Value, json};
 
-/// The structural schema of a type.
+/// Returns the structural schema of `T`.
 pub(crate) fn schema_of<T: JsonSchema>() -> Value {
     let settings = SchemaSettings::openapi3().with(|settings| {
         settings.inline_subschemas = true;
@@ -18,7 +18,7 @@ pub(crate) fn schema_of<T: JsonSchema>() -> Value {
 
 fn normalise(schema: &mut Value) {
     let Value::Object(fields) = schema else {
-        // `true`: anything goes.
+        // The schema `true` accepts any value.
         *schema = json!({"x-kubernetes-preserve-unknown-fields": true});
         return;
     };
@@ -51,7 +51,7 @@ fn normalise(schema: &mut Value) {
     }
 }
 
-/// `anyOf: [X, null]`, or a lone `allOf`, is X; what stands beside it wins.
+/// Replaces `anyOf: [X, null]` or a single-item `allOf` with X. Sibling keywords take precedence over those of X.
 fn unwrap_optional(fields: &mut Map<String, Value>) {
     for name in ["anyOf", "allOf"] {
         let Some(Value::Array(choices)) = fields.get(name) else {
@@ -67,7 +67,7 @@ fn unwrap_optional(fields: &mut Map<String, Value>) {
     }
 }
 
-/// Variants with descriptions come as `oneOf` of constants and lists.
+/// Flattens the `oneOf` that schemars emits for documented variants into one `enum` list.
 fn collect_enum(fields: &mut Map<String, Value>) {
     let Some(Value::Array(variants)) = fields.get("oneOf") else {
         return;
@@ -96,7 +96,7 @@ fn drop_null(fields: &mut Map<String, Value>) {
     }
 }
 
-/// OpenAPI knows int32 and int64 alone; the bounds of the others are said in numbers.
+/// OpenAPI has only the formats int32 and int64, so other integer types get explicit bounds.
 fn bound_integers(fields: &mut Map<String, Value>) {
     if fields.get("type") != Some(&json!("integer")) {
         return;

@@ -1,10 +1,11 @@
-//! JSON values as block YAML, keys in their order. Texts are quoted wherever a reader might take them for another.
+//! Writes JSON values as block YAML, preserving key order. Strings are quoted if a parser could read them as another
+//! type.
 
 use std::fmt::Write as _;
 
 use serde_json::Value;
 
-/// A value as block YAML: one document, without a marker in front.
+/// Returns `value` as one block YAML document, without a leading `---`.
 pub fn write(value: &Value) -> String {
     let mut out = String::new();
     node(&mut out, value, 0);
@@ -37,7 +38,7 @@ fn node(out: &mut String, value: &Value, indent: usize) {
             out.push('\n');
         }
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::Array(_) | Value::Object(_) => {
-            writeln!(out, "{value}").expect("a String takes every text");
+            writeln!(out, "{value}").expect("writing to a String cannot fail");
         }
     }
 }
@@ -70,7 +71,7 @@ fn pad(out: &mut String, indent: usize) {
     out.extend(std::iter::repeat_n(' ', indent));
 }
 
-/// Plain where nothing can be misread, else as JSON, which YAML 1.2 reads as it is.
+/// Writes a plain scalar if that is unambiguous, and otherwise a JSON string, which is valid YAML 1.2.
 fn scalar(out: &mut String, text: &str) {
     let plain = text.starts_with(|c: char| c.is_ascii_alphabetic())
         && text.chars().all(|c| c.is_ascii_alphanumeric() || "-_./ ".contains(c))

@@ -1,4 +1,4 @@
-//! An upstream as the gateway calls it: addresses, TLS, what it speaks and with which credential.
+//! A compiled backend: its addresses, TLS settings, API and credentials.
 
 use std::fmt;
 
@@ -10,69 +10,69 @@ use super::ResourceName;
 use super::clouds::{Aws, AzureApp, Google};
 use super::egress::Egress;
 
-/// One upstream: an AIServiceBackend with all that it refers to.
+/// An AIServiceBackend with all references resolved.
 #[derive(Debug, PartialEq)]
 pub struct Backend {
     /// The AIServiceBackend's name.
     pub name: ResourceName,
-    /// What it speaks.
+    /// The upstream's API.
     pub schema: Schema,
-    /// `api-version` and its peers, where the schema has one.
+    /// The API version, such as `api-version`, if the API has one.
     pub version: Option<String>,
-    /// Path prefix instead of the schema's own.
+    /// Overrides the API's default path prefix.
     pub prefix: Option<String>,
-    /// Where it is. None only while no endpoint of a Service is ready.
+    /// The upstream's addresses. Empty only while a Service has no ready endpoint.
     pub endpoints: Vec<Endpoint>,
-    /// Where they stand, in their order; shorter where nobody said.
+    /// The locality of each endpoint, in the same order. May be shorter than `endpoints` if localities are unknown.
     pub localities: Vec<super::Locality>,
-    /// How it is called over TLS; clear text when absent.
+    /// The TLS settings. `None` means plaintext.
     pub tls: Option<UpstreamTls>,
-    /// Speak HTTP/2 without asking (h2c prior knowledge, or `h2` alone by ALPN).
+    /// Use HTTP/2 without negotiation (h2c prior knowledge, or only `h2` in ALPN).
     pub h2: bool,
-    /// What the gateway proves itself with.
+    /// The API keys with which the gateway authenticates.
     pub credential: Option<Credential>,
-    /// The project at Google Cloud that it is called in, and as whom.
+    /// The Google Cloud project and identity, for a Google Cloud backend.
     pub google: Option<Google>,
-    /// How its requests are signed, where Amazon wants that.
+    /// The request signing settings, for an AWS backend.
     pub aws: Option<Aws>,
-    /// The application that it is called as, where Azure wants tokens of Entra.
+    /// The Entra application, for an Azure backend that requires Entra tokens.
     pub azure: Option<AzureApp>,
-    /// Which of its endpoints takes a request.
+    /// How an endpoint is selected for a request.
     pub picking: Picking,
-    /// Where a caller may bring a credential of its own.
+    /// Lets a client supply its own upstream credential.
     pub credential_override: Option<CredentialOverride>,
-    /// By which way it is reached.
+    /// Whether the upstream is reached directly or through a proxy.
     pub egress: Egress,
-    /// Which of a client's flags in `anthropic-beta` it gets: those that all of these let pass.
+    /// Filters for the client's `anthropic-beta` flags. A flag is forwarded only if all filters allow it.
     pub betas: Vec<BetaFilter>,
 }
 
 impl Backend {
-    /// Where its models run, if that has a price of its own.
+    /// Returns the location of the backend's models if it affects the price, and otherwise an empty word.
     pub fn place(&self) -> Word {
         let is_regional = |google: &Google| google.region != "global";
         let is_dearer = self.schema == Schema::GcpAnthropic && self.google.as_ref().is_some_and(is_regional);
         Word::new(if is_dearer { "regional" } else { "" })
     }
 
-    /// Whether Gemini is called at Vertex AI: in a project, or in express mode.
+    /// Whether the backend is Gemini on Vertex AI, in a project or in express mode.
     pub(crate) fn is_vertex(&self) -> bool {
         let is_express = || self.prefix.as_deref().is_some_and(|prefix| prefix.contains("publishers/"));
         self.schema == Schema::GcpVertexAi && (self.google.is_some() || is_express())
     }
 }
 
-/// Flags of `anthropic-beta`.
+/// A filter for `anthropic-beta` flags.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BetaFilter {
-    /// These pass, and no others.
+    /// Allows only these flags.
     Only(Vec<String>),
-    /// All but these pass.
+    /// Allows all flags except these.
     Without(Vec<String>),
 }
 
 impl BetaFilter {
-    /// Whether this flag passes.
+    /// Whether the filter allows `flag`.
     pub fn passes(&self, flag: &str) -> bool {
         match self {
             Self::Only(flags) => flags.iter().any(|one| one == flag),
@@ -81,7 +81,7 @@ impl BetaFilter {
     }
 }
 
-/// One address.
+/// An upstream address.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Endpoint {
     /// A name to resolve, or an IP address.
@@ -93,86 +93,86 @@ pub enum Endpoint {
     },
     /// A Unix domain socket.
     Unix {
-        /// Its path.
+        /// The socket's path.
         path: String,
     },
 }
 
-/// How one of several endpoints is chosen.
+/// How an endpoint is selected.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Picking {
-    /// The next one that is healthy.
+    /// The next healthy endpoint in turn.
     #[default]
     InTurn,
-    /// By how busy each is, and who has seen the beginning of the prompt.
+    /// By load, and by which endpoint has seen the prompt's prefix.
     ByLoad,
-    /// An endpoint picker says which.
+    /// An external endpoint picker decides.
     Asked(Picker),
 }
 
-/// An endpoint picker: a service that speaks Envoy's protocol of external processing.
+/// An endpoint picker: a service that implements Envoy's external processing protocol.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Picker {
-    /// Where it is.
+    /// The picker's addresses.
     pub endpoints: Vec<Endpoint>,
-    /// How it proves itself. Absent: it may speak TLS with a certificate that it made itself, or clear text.
+    /// How the picker's certificate is verified. If `None`, it may use a self-signed certificate or plaintext.
     pub tls: Option<UpstreamTls>,
-    /// What happens while it does not answer.
+    /// The behavior when the picker does not respond.
     pub when_silent: WhenSilent,
 }
 
-/// What becomes of requests whose picker does not answer.
+/// The behavior when an endpoint picker does not respond.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum WhenSilent {
-    /// They are refused.
+    /// Requests are refused.
     Refuse,
-    /// The gateway picks, by load.
+    /// The gateway selects an endpoint by load.
     Pick,
 }
 
-/// How an upstream is authenticated.
+/// The TLS settings for connections to an upstream.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct UpstreamTls {
-    /// Name for SNI and for the certificate check; the endpoint's own when absent.
+    /// The name for SNI and certificate verification. Defaults to the endpoint's host.
     pub server_name: Option<String>,
-    /// Who may have signed the certificate.
+    /// The trusted CAs.
     pub roots: Roots,
-    /// Names of which the certificate must carry one, instead of `server_name`; empty: `server_name` it is.
+    /// The certificate must contain one of these names. If empty, it must match `server_name`.
     pub alt_names: Vec<String>,
-    /// Take any certificate. Only where an operator says so in so many words.
+    /// Skips certificate verification. Set only by explicit configuration.
     pub skip_verify: bool,
-    /// Whether HTTP/2 is offered; the upstream chooses.
+    /// Whether HTTP/2 is offered with ALPN.
     pub offers_h2: bool,
 }
 
 /// Trusted certificate authorities.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Roots {
-    /// The machine's own.
+    /// The system's trust store.
     System,
-    /// These, as PEM.
+    /// CA certificates in PEM format.
     Pem(String),
 }
 
-/// What the gateway shows an upstream.
+/// The API keys with which the gateway authenticates to an upstream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Credential {
-    /// Which header it goes in.
+    /// Determines the header that carries the key.
     pub kind: CredentialKind,
-    /// The keys that take turns; at least one.
+    /// The keys, which are used in turn. Never empty.
     pub keys: Vec<ApiKey>,
 }
 
 /// One of a backend's keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ApiKey {
-    /// How people call it: 1, or what stands behind `apiKey-` in its Secret.
+    /// The key's number for display: 1, or the suffix after `apiKey-` in its Secret.
     pub number: u32,
     /// The key itself.
     pub secret: Sensitive,
 }
 
-/// The way a key is shown.
+/// How an API key is sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum CredentialKind {
     /// `Authorization: Bearer …`
@@ -183,26 +183,26 @@ pub enum CredentialKind {
     AnthropicApiKey,
 }
 
-/// A credential that comes with the request. The header never reaches the upstream.
+/// An upstream credential that the client supplies. Its header is never forwarded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CredentialOverride {
-    /// Where the caller puts it; for keys of Amazon's, with what the names of its headers begin.
+    /// The header that carries the credential. For AWS keys, the common prefix of the header names.
     pub header: HeaderName,
-    /// Use the configured credential when the caller brings none; otherwise that is a 401.
+    /// If the client supplies no credential, use the configured one. Otherwise such a request gets a 401.
     pub fall_back: bool,
 }
 
-/// Text that must not be seen: neither `Debug` nor `Display` shows it.
+/// A secret string. `Debug` and `Display` redact it.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Sensitive(String);
 
 impl Sensitive {
-    /// Guards a text.
+    /// Wraps a secret string.
     pub fn new(text: impl Into<String>) -> Self {
         Self(text.into())
     }
 
-    /// The text itself, for the one place that sends it.
+    /// Returns the secret, for the code that sends it.
     pub fn expose(&self) -> &str {
         &self.0
     }

@@ -1,135 +1,134 @@
-//! As whom the gateway calls models at Google Cloud, Azure and Amazon: accounts that get tokens or keys for a while, and
-//! what they prove themselves with.
+//! Identities for Google Cloud, Azure and AWS, and the credentials with which they obtain temporary tokens or keys.
 //!
 //! ```text
-//! a key or secret ────────────────────────────┐
-//! what the node finds ────────────────────────┼─▶ token or keys of the cloud
-//! a client of an OpenID provider ─ its token ─┘     (federation: no secret of the cloud's own)
+//! key or secret ──────────────────────────────┐
+//! default credential chain ───────────────────┼─▶ cloud access token or keys
+//! OIDC client ─ OIDC token ───────────────────┘     (federation: no cloud secret is stored)
 //! ```
 
 use super::backend::Sensitive;
 
-/// How models at Google Cloud are called.
+/// The settings for calling models on Google Cloud.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Google {
-    /// The project's id.
+    /// The project ID.
     pub project: String,
     /// The region, or `global`.
     pub region: String,
-    /// Whose access tokens are used.
+    /// The source of access tokens.
     pub account: GoogleAccount,
 }
 
-/// Whose access tokens are used at Google Cloud.
+/// The source of Google Cloud access tokens.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum GoogleAccount {
-    /// Those of what the node finds around it, as Google's own libraries do.
+    /// Application Default Credentials, discovered as Google's client libraries do.
     Surroundings,
-    /// Those of an account whose key is here.
+    /// A service account key.
     Key(ServiceAccount),
-    /// Those that a workload identity pool gives for another provider's tokens.
+    /// A workload identity pool that exchanges OIDC tokens.
     Federated(Box<GoogleFederation>),
 }
 
-/// An account that gets access tokens for what it signs, as Google's key files describe it.
+/// A service account, as described by a Google key file. It obtains access tokens with signed assertions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServiceAccount {
-    /// The account's name.
+    /// The account's email address.
     pub client_email: String,
-    /// Which of its keys the private key is.
+    /// The ID of the private key.
     pub private_key_id: Option<String>,
-    /// PKCS #8, as PEM; known to be a key of RSA.
+    /// A PKCS #8 key in PEM format, already validated as RSA.
     pub private_key: Sensitive,
-    /// Where tokens are had; http or https.
+    /// The HTTP or HTTPS URL of the token endpoint.
     pub token_uri: String,
 }
 
-/// Somebody whom a workload identity pool of Google's knows.
+/// Settings for Google Cloud Workload Identity Federation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GoogleFederation {
     /// The pool's provider: `//iam.googleapis.com/projects/…/providers/…`.
     pub audience: String,
-    /// Whose tokens it takes.
+    /// The OIDC client whose tokens are exchanged.
     pub client: OidcClient,
-    /// The service account to act as, by its address; none: the pool's own principal.
+    /// The email address of the service account to impersonate. If `None`, the pool's principal is used.
     pub service_account: Option<String>,
 }
 
-/// An application of Entra that gets access tokens.
+/// A Microsoft Entra application that obtains access tokens.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AzureApp {
-    /// The tenant that it belongs to.
+    /// The tenant ID.
     pub tenant: String,
-    /// Its id.
+    /// The application's client ID.
     pub client_id: String,
-    /// What it proves itself with.
+    /// The credential with which the application authenticates.
     pub proof: AzureProof,
 }
 
-/// What an application of Entra proves itself with.
+/// The credential of an Entra application.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AzureProof {
-    /// Its secret.
+    /// A client secret.
     Secret(Sensitive),
-    /// Another provider's token, which its federated credential names.
+    /// An OIDC token that the application's federated credential trusts.
     Federated(OidcClient),
 }
 
-/// How requests to Amazon are signed.
+/// The settings for signing AWS requests.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Aws {
-    /// The region that they are signed for.
+    /// The region to sign for.
     pub region: String,
-    /// The service's name in signatures; Bedrock's when absent.
+    /// The service name in signatures. Defaults to Bedrock's.
     pub service: Option<String>,
-    /// Whose keys sign them.
+    /// The source of the signing keys.
     pub source: AwsSource,
 }
 
-/// Where keys of Amazon's come from.
+/// The source of AWS credentials.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum AwsSource {
-    /// They are these.
+    /// Static keys.
     Keys(AwsKeys),
-    /// From what the node finds around it, as Amazon's own libraries do: environment, files, the machine's role.
+    /// The default credential chain, as in the AWS SDKs: environment, files, instance role.
     Surroundings,
-    /// Of a role that is taken with another provider's tokens.
+    /// A role that is assumed with an OIDC token.
     Federated(Box<AwsFederation>),
 }
 
-/// A role at Amazon that trusts an OpenID provider.
+/// An IAM role that trusts an OIDC provider.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct AwsFederation {
-    /// The role.
+    /// The ARN of the role.
     pub role_arn: String,
-    /// Whose tokens open it.
+    /// The OIDC client whose tokens are used to assume the role.
     pub client: OidcClient,
 }
 
-/// A pair of keys of Amazon's.
+/// An AWS access key.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct AwsKeys {
-    /// The name of the pair.
+    /// The access key ID.
     pub access_key_id: String,
-    /// What signs.
+    /// The secret access key.
     pub secret_access_key: Sensitive,
-    /// What keys for a while come with.
+    /// The session token of temporary credentials.
     pub session_token: Option<Sensitive>,
 }
 
-/// A client of an OpenID provider that gets tokens about itself (RFC 6749, section 4.4), which others take for its identity.
+/// An OIDC client that obtains identity tokens with the client credentials grant (RFC 6749, section 4.4).
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct OidcClient {
-    /// The provider; where its tokens are had is published below, unless it is said here.
+    /// The issuer URL, used for discovery unless `token_endpoint` is set.
     pub issuer: String,
-    /// Where its tokens are had.
+    /// The URL of the token endpoint.
     pub token_endpoint: Option<String>,
-    /// The client's name.
+    /// The client ID.
     pub client_id: String,
-    /// What it proves itself with.
+    /// The client secret.
     pub client_secret: Sensitive,
-    /// What it asks for.
+    /// The scopes to request.
     pub scopes: Vec<String>,
-    /// For whom the tokens are, where the provider wants to be told.
+    /// The audience to request, if the provider requires one.
     pub audience: Option<String>,
 }

@@ -1,7 +1,7 @@
-//! What a finished request is charged: a count of tokens, or a CEL expression over all counts.
+//! The cost of a completed request: a token count, or a CEL expression over the token counts.
 //!
-//! Expressions are read once. They are bounded by construction: their length is limited and comprehensions are
-//! refused, so that an evaluation visits each node of the expression at most once.
+//! Expressions are compiled once. Their length is limited and comprehensions are rejected, so an evaluation visits each
+//! node at most once.
 
 use std::sync::{Arc, LazyLock};
 
@@ -9,16 +9,16 @@ use cel::common::ast::{EntryExpr, Expr};
 use cel::{Context, Env, ExecutionError, IdedExpr, Program, Value};
 use tollgate_api::canonical::usage::Usage;
 
-/// One number that a finished request is charged, under a key.
+/// A named cost that is calculated for each completed request.
 #[derive(Clone, Debug)]
 pub struct Cost {
     /// The key that budgets and policies refer to.
     pub metadata_key: String,
-    /// How the number is found.
+    /// How the cost is calculated.
     pub(crate) measure: Measure,
 }
 
-/// How a cost is found.
+/// How a cost is calculated.
 #[derive(Clone, Debug)]
 pub(crate) enum Measure {
     Input,
@@ -30,22 +30,22 @@ pub(crate) enum Measure {
     Cel(Arc<Expression>),
 }
 
-/// What a finished request is known by.
+/// The inputs of a cost calculation.
 #[derive(Clone, Copy, Debug)]
 pub struct CostFacts<'a> {
-    /// The model that the client asked for.
+    /// The model that the client requested.
     pub model: &'a str,
-    /// The backend that answered, as `name.namespace`.
+    /// The backend that responded, as `name.namespace`.
     pub backend: &'a str,
-    /// The rule's name, or the route's where it has none.
+    /// The rule's name, or the route's name if the rule has none.
     pub route_name: &'a str,
-    /// Tokens by kind.
+    /// The token counts.
     pub usage: Usage,
 }
 
 impl Cost {
-    /// Evaluated once at the end of a successful answer. An error says what went wrong, in text.
-    /// Recurses: call it on a thread with 8 MiB of stack.
+    /// Calculates the cost, once, after a successful response. The error is a readable message. Evaluation is
+    /// recursive: call this on a thread with 8 MiB of stack.
     pub fn evaluate(&self, facts: &CostFacts<'_>) -> Result<u64, String> {
         match &self.measure {
             Measure::Input => Ok(facts.usage.input),
@@ -59,38 +59,38 @@ impl Cost {
     }
 }
 
-/// A CEL expression that was read and tried.
+/// A CEL expression that has been compiled and tested on sample inputs.
 #[derive(Debug)]
 pub(crate) struct Expression {
     pub(crate) text: String,
     program: Program,
 }
 
-/// Why an expression gave no number.
+/// The reason why an expression did not produce a cost.
 enum Fault {
-    /// Wrong whatever the numbers are.
+    /// The expression fails for all inputs.
     Type(String),
-    /// Wrong for these numbers.
+    /// The expression fails for these inputs.
     Value(String),
 }
 
-/// Longest expression; the same bound as for other CEL texts of these resources.
-pub(crate) const EXPRESSION_BYTES: usize = 4096;
-/// The parser recurses without a bound of its own: measured in a debug build, a level of brackets takes about 140 KiB of
-/// stack and an operator about 40. So expressions are bounded, and read on a stack with room for twenty times that; what
-/// was read is evaluated on any thread.
+/// The max length of an expression. All CEL fields of these resources have this limit.
+pub(crate) const MAX_EXPRESSION_BYTES: usize = 4096;
+/// The max complexity of an expression. The parser's recursion is unbounded: in a debug build, each bracket level uses
+/// about 140 KiB of stack and each operator about 40 KiB. Expressions are therefore limited, and parsed on a stack
+/// twenty times larger than they need. A parsed expression can be evaluated on any thread.
 const EXPRESSION_WEIGHT: usize = 64;
 const READING_STACK_BYTES: usize = 64 * 1024 * 1024;
-/// The name under which the parser keeps `… ? … : …`.
+/// The parser's name for the conditional operator, `… ? … : …`.
 const CONDITION: &str = "_?_:_";
-/// What a level of brackets weighs against an operator.
+/// The complexity of one bracket level. An operator counts as 1.
 const BRACKET_WEIGHT: usize = 4;
 /// The standard functions, built once.
 static ENVIRONMENT: LazyLock<Arc<Env>> = LazyLock::new(|| Arc::new(Env::stdlib()));
 
 impl Expression {
-    /// Reads an expression and tries it on samples, so that a mistake shows when the manifest is loaded and not
-    /// when the first request was served.
+    /// Compiles an expression and tests it on sample inputs, so that errors appear at load time instead of after the
+    /// first request.
     pub(crate) fn compile(text: &str) -> Result<Self, String> {
         read_program(text, |program| Self::tried(text, program))
     }
@@ -110,14 +110,14 @@ impl Expression {
                 u64::try_from(cost).map_err(|_| Fault::Value(format!("the result is negative: {cost}")))
             }
             Ok(other) => Err(Fault::Type(format!(
-                "the result is a {}, not a whole number; wrap it in uint(…)",
+                "the result has type {}, expected an integer; wrap it in uint(…)",
                 other.type_of()
             ))),
             Err(error) => Err(Fault::from(&error)),
         }
     }
 
-    /// Types do not depend on the numbers, but branches do: none, few, and many tokens.
+    /// Evaluates with zero, few and many tokens: types do not depend on the counts, but the branch taken does.
     fn try_samples(&self) -> Result<(), String> {
         let mut last = None;
         let mut fits = false;
@@ -136,7 +136,7 @@ impl Expression {
             match self.evaluate(&facts) {
                 Ok(_) => fits = true,
                 Err(Fault::Type(text)) => return Err(text),
-                // Such as a division by a count of none: right for other requests.
+                // For example, division by a zero count. The expression may work for other requests.
                 Err(Fault::Value(text)) => last = Some(text),
             }
         }
@@ -146,7 +146,7 @@ impl Expression {
         }
     }
 
-    /// Both arms of each condition: the samples' model, or their numbers, reach only one of them.
+    /// Type-checks both arms of each conditional, because the samples may reach only one.
     fn try_branches(&self, context: &Context<'_, '_>) -> Result<(), String> {
         let mut open = vec![self.program.expression()];
         while let Some(node) = open.pop() {
@@ -167,12 +167,12 @@ impl Expression {
     }
 }
 
-/// The standard functions.
+/// Returns the CEL environment with the standard functions.
 pub(crate) fn environment() -> Arc<Env> {
     Arc::clone(&ENVIRONMENT)
 }
 
-/// Reads an expression, whatever it is for, and makes of it what that wants.
+/// Parses a CEL expression on a large stack, and calls `make` with the program on the same stack.
 pub(crate) fn read_program<T: Send>(
     text: &str,
     make: impl FnOnce(Program) -> Result<T, String> + Send,
@@ -181,19 +181,19 @@ pub(crate) fn read_program<T: Send>(
     let read = || {
         let program = ENVIRONMENT.compile(text).map_err(|errors| {
             let first = errors.errors.first();
-            first.map_or_else(|| "not an expression".to_owned(), |error| error.msg.clone())
+            first.map_or_else(|| "invalid expression".to_owned(), |error| error.msg.clone())
         });
         make(program?)
     };
-    // A thread for the sake of its stack alone: nothing else runs meanwhile.
+    // The thread only provides a large stack. The caller waits for it.
     let reader = std::thread::Builder::new().stack_size(READING_STACK_BYTES);
     std::thread::scope(|scope| match reader.spawn_scoped(scope, read) {
-        Ok(reading) => reading.join().unwrap_or_else(|_| Err("the expression could not be read".to_owned())),
-        Err(error) => Err(format!("no room to read the expression: {error}")),
+        Ok(reading) => reading.join().unwrap_or_else(|_| Err("the CEL parser panicked".to_owned())),
+        Err(error) => Err(format!("cannot start the CEL parser thread: {error}")),
     })
 }
 
-/// The variables of one request.
+/// Builds the CEL variables for one request.
 fn context(facts: &CostFacts<'_>) -> Context<'static, 'static> {
     let mut context = Context::with_env(Arc::clone(&ENVIRONMENT));
     let texts = [("model", facts.model), ("backend", facts.backend), ("route_name", facts.route_name)];
@@ -224,7 +224,7 @@ impl Fault {
 }
 
 impl From<&ExecutionError> for Fault {
-    #[expect(clippy::wildcard_enum_match_arm, reason = "the enum is not ours and not exhaustive")]
+    #[expect(clippy::wildcard_enum_match_arm, reason = "the enum is foreign and non-exhaustive")]
     fn from(error: &ExecutionError) -> Self {
         match error {
             ExecutionError::Overflow(..)
@@ -235,7 +235,7 @@ impl From<&ExecutionError> for Fault {
             ExecutionError::NoSuchOverload(_)
             | ExecutionError::UnsupportedBinaryOperator(..)
             | ExecutionError::ValuesNotComparable(..) => Self::Type(format!(
-                "{error}; counts are uint: give whole numbers the suffix u (2u), or cast: uint(double(input_tokens) * 0.5)"
+                "{error}; token counts are uint: give integer literals the suffix u (2u), or cast: uint(double(input_tokens) * 0.5)"
             )),
             other => Self::Type(other.to_string()),
         }
@@ -243,10 +243,11 @@ impl From<&ExecutionError> for Fault {
 }
 
 fn check_shape(text: &str) -> Result<(), String> {
-    if text.len() > EXPRESSION_BYTES {
-        return Err(format!("the expression has {} bytes, at most {EXPRESSION_BYTES} are read", text.len()));
+    if text.len() > MAX_EXPRESSION_BYTES {
+        return Err(format!("the expression has {} bytes, the limit is {MAX_EXPRESSION_BYTES}", text.len()));
     }
-    // Quoted text is skipped only where quotes can mean nothing else; otherwise it counts too.
+    // String literals are skipped only if quotes are unambiguous: no escapes or triple quotes. Otherwise they count
+    // too.
     let simple = !text.contains('\\') && !text.contains("\"\"\"") && !text.contains("'''");
     let (mut depth, mut deepest, mut operators) = (0_usize, 0, 0_usize);
     let (mut quote, mut before) = (None, b' ');
@@ -260,7 +261,7 @@ fn check_shape(text: &str) -> Result<(), String> {
             _ if quote.is_some() => {}
             b'(' | b'[' | b'{' => depth += 1,
             b')' | b']' | b'}' => depth = depth.saturating_sub(1),
-            // The second sign of ==, <=, && and their like.
+            // The second character of an operator such as ==, <= or &&.
             b'=' | b'&' | b'|' if matches!(before, b'=' | b'!' | b'<' | b'>' | b'&' | b'|') => {}
             b'?' | b'+' | b'-' | b'*' | b'/' | b'%' | b'!' | b'=' | b'<' | b'>' | b'&' | b'|' => {
                 operators += 1;
@@ -274,18 +275,18 @@ fn check_shape(text: &str) -> Result<(), String> {
     operators += text.split_ascii_whitespace().filter(|word| *word == "in").count();
     if deepest * BRACKET_WEIGHT + operators > EXPRESSION_WEIGHT {
         return Err(format!(
-            "the expression is nested too deep: {operators} operators and {BRACKET_WEIGHT} for each of {deepest} levels of brackets are more than {EXPRESSION_WEIGHT}"
+            "the expression is too complex: {operators} operators plus {BRACKET_WEIGHT} for each of {deepest} bracket levels exceed the limit of {EXPRESSION_WEIGHT}"
         ));
     }
     Ok(())
 }
 
-/// A comprehension (`map`, `filter`, `all`, …) inside another multiplies the work; none is needed for a cost.
+/// Rejects comprehensions (`map`, `filter`, `all`, …). Nesting them multiplies the work, and costs do not need them.
 fn refuse_comprehensions(root: &IdedExpr) -> Result<(), String> {
     let mut open = vec![root];
     while let Some(node) = open.pop() {
         if let Expr::Comprehension(_) = &node.expr {
-            return Err("map, filter, all, exists and their like are not for costs".to_owned());
+            return Err("comprehensions such as map, filter, all and exists are not allowed".to_owned());
         }
         push_children(node, &mut open);
     }

@@ -50,16 +50,16 @@ fn mistakes_show_when_read() {
     let rows = [
         ("input_tokens * 0.5",        "suffix u"),      // uint × double
         ("input_tokens * 2",          "suffix u"),      // uint × int
-        ("double(input_tokens)",      "a float"),       // no whole number
-        ("model",                     "a string"),      // no number
+        ("double(input_tokens)",      "type float"),    // no whole number
+        ("model",                     "type string"),   // no number
         ("input_tokenz",              "input_tokenz"),  // no such variable
         ("input_tokens +",            ""),              // no expression
         ("1u / 0u",                   "zero"),          // never right
         ("-5",                        "negative"),      // never right
         ("input_tokens > 100000u ? input_tokens * 0.5 : 1u", "suffix u"), // only in the far branch
         ("model == 'gpt-4' ? input_tokens * 2 : total_tokens", "suffix u"), // only for another model
-        ("[1,2].map(x, x)[0]",        "not for costs"), // unbounded by nature
-        ("[[1].map(x, x)].size()",    "not for costs"), // hidden inside
+        ("[1,2].map(x, x)[0]",        "comprehensions"), // unbounded by nature
+        ("[[1].map(x, x)].size()",    "comprehensions"), // hidden inside
     ];
     for (text, want) in rows {
         let error = Expression::compile(text).expect_err(text);
@@ -87,7 +87,7 @@ fn mistakes_show_when_read() {
         let worker = std::thread::Builder::new().stack_size(EVALUATION_STACK_BYTES);
         let evaluated = worker.spawn(move || read.evaluate(&facts()).is_ok()).unwrap().join();
         assert!(evaluated.unwrap(), "{fits}");
-        assert!(Expression::compile(&not).unwrap_err().contains("nested"), "{not}");
+        assert!(Expression::compile(&not).unwrap_err().contains("too complex"), "{not}");
     }
     let long = Expression::compile(&"1u+".repeat(2000));
     assert!(long.unwrap_err().contains("bytes"));

@@ -1,4 +1,4 @@
-//! A snapshot as text, for golden tests and for people who ask what their manifests came to. Shows no secrets.
+//! Formats a snapshot as text, for golden tests and for inspecting the compiled configuration. Secrets are redacted.
 
 use std::fmt::{self, Display, Write};
 use std::time::Duration;
@@ -45,7 +45,7 @@ fn write_listener(f: &mut fmt::Formatter<'_>, listener: &Listener) -> fmt::Resul
         write!(f, ", {} certificate(s)", certificates.len())?;
     }
     if let Some(proxy) = forward_proxy {
-        write!(f, ", by way of {proxy}")?;
+        write!(f, ", via proxy {proxy}")?;
     }
     if let Some(bytes) = body_bytes {
         write!(f, ", bodies of at most {bytes} bytes")?;
@@ -84,23 +84,23 @@ fn write_backend(f: &mut fmt::Formatter<'_>, backend: &Backend) -> fmt::Result {
     }
     write_identity(f, backend)?;
     if let Some(own) = &backend.credential_override {
-        let missing = if own.fall_back { "or the configured one" } else { "or none" };
-        write!(f, ", caller's credential from {} {missing}", own.header)?;
+        let missing = if own.fall_back { "or the configured one" } else { "(required)" };
+        write!(f, ", client credential from {} {missing}", own.header)?;
     }
     match &backend.egress {
         Egress::Straight => {}
-        way @ (Egress::Proxy(_) | Egress::Surroundings) => write!(f, ", by way of {way}")?,
+        way @ (Egress::Proxy(_) | Egress::Surroundings) => write!(f, ", via proxy {way}")?,
     }
     for betas in &backend.betas {
         match betas {
-            BetaFilter::Only(flags) => write!(f, ", of betas only {flags:?}")?,
-            BetaFilter::Without(flags) => write!(f, ", of betas not {flags:?}")?,
+            BetaFilter::Only(flags) => write!(f, ", allowed betas {flags:?}")?,
+            BetaFilter::Without(flags) => write!(f, ", denied betas {flags:?}")?,
         }
     }
     writeln!(f)
 }
 
-/// As whom it is called at a cloud.
+/// Writes the backend's cloud identity.
 fn write_identity(f: &mut fmt::Formatter<'_>, backend: &Backend) -> fmt::Result {
     if let Some(Google { project, region, account }) = &backend.google {
         write!(f, ", in {project} at {region}")?;
@@ -109,7 +109,7 @@ fn write_identity(f: &mut fmt::Formatter<'_>, backend: &Backend) -> fmt::Result 
                 let key_id = private_key_id.as_deref().unwrap_or("unnamed");
                 write!(f, " as {client_email} by key {key_id} {private_key} of {token_uri}")?;
             }
-            GoogleAccount::Surroundings => f.write_str(" by what the node finds")?,
+            GoogleAccount::Surroundings => f.write_str(" by default credentials")?,
             GoogleAccount::Federated(federation) => {
                 let GoogleFederation { audience, client, service_account } = &**federation;
                 if let Some(address) = service_account {
@@ -131,10 +131,10 @@ fn write_identity(f: &mut fmt::Formatter<'_>, backend: &Backend) -> fmt::Result 
         write!(f, ", signed for {region}")?;
         match source {
             AwsSource::Keys(keys) => {
-                let token = if keys.session_token.is_some() { " and its session" } else { "" };
+                let token = if keys.session_token.is_some() { " with session token" } else { "" };
                 write!(f, " by {} {}{token}", keys.access_key_id, keys.secret_access_key)?;
             }
-            AwsSource::Surroundings => f.write_str(" by what the node finds")?,
+            AwsSource::Surroundings => f.write_str(" by default credentials")?,
             AwsSource::Federated(federation) => {
                 write!(f, " by {} for ", federation.role_arn)?;
                 write_client(f, &federation.client)?;
@@ -151,9 +151,9 @@ fn write_client(f: &mut fmt::Formatter<'_>, client: &OidcClient) -> fmt::Result 
         write!(f, " at {endpoint}")?;
     }
     if !scopes.is_empty() {
-        write!(f, " with {}", scopes.join(" "))?;
+        write!(f, " with scopes {}", scopes.join(" "))?;
     }
-    audience.iter().try_for_each(|audience| write!(f, " to {audience}"))
+    audience.iter().try_for_each(|audience| write!(f, " audience {audience}"))
 }
 
 fn write_picking(f: &mut fmt::Formatter<'_>, picking: &Picking) -> fmt::Result {
@@ -162,7 +162,7 @@ fn write_picking(f: &mut fmt::Formatter<'_>, picking: &Picking) -> fmt::Result {
         Picking::ByLoad => return f.write_str(", picked by load"),
         Picking::Asked(picker) => picker,
     };
-    f.write_str(", picked by the one at")?;
+    f.write_str(", endpoint picker at")?;
     for endpoint in endpoints {
         write!(f, " {endpoint}")?;
     }
@@ -170,18 +170,18 @@ fn write_picking(f: &mut fmt::Formatter<'_>, picking: &Picking) -> fmt::Result {
         write_tls(f, tls)?;
     }
     f.write_str(match when_silent {
-        WhenSilent::Refuse => " or not called",
-        WhenSilent::Pick => " or by load",
+        WhenSilent::Refuse => " (fail closed)",
+        WhenSilent::Pick => " (fail open)",
     })
 }
 
 fn write_tls(f: &mut fmt::Formatter<'_>, tls: &UpstreamTls) -> fmt::Result {
     let UpstreamTls { server_name, roots, alt_names, skip_verify, offers_h2 } = tls;
-    write!(f, ", TLS as {}", server_name.as_deref().unwrap_or("the endpoint's name"))?;
+    write!(f, ", TLS name {}", server_name.as_deref().unwrap_or("the endpoint's name"))?;
     match roots {
-        Roots::System => f.write_str(" by the system's roots")?,
+        Roots::System => f.write_str(" with system CAs")?,
         Roots::Pem(pem) => {
-            write!(f, " by own roots ({} certificates)", pem.matches("BEGIN CERTIFICATE").count())?;
+            write!(f, " with custom CAs ({} certificates)", pem.matches("BEGIN CERTIFICATE").count())?;
         }
     }
     if !alt_names.is_empty() {
@@ -191,7 +191,7 @@ fn write_tls(f: &mut fmt::Formatter<'_>, tls: &UpstreamTls) -> fmt::Result {
         f.write_str(" UNVERIFIED")?;
     }
     if !*offers_h2 {
-        f.write_str(" by HTTP/1.1 alone")?;
+        f.write_str(" HTTP/1.1 only")?;
     }
     Ok(())
 }
@@ -212,7 +212,7 @@ fn write_rule(f: &mut fmt::Formatter<'_>, rule: &Rule) -> fmt::Result {
     }
     writeln!(f)?;
     if let Some(access) = &rule.access {
-        writeln!(f, "  callers prove {access}")?;
+        writeln!(f, "  authentication {access}")?;
     }
     for candidate in &rule.candidates {
         write_candidate(f, candidate)?;

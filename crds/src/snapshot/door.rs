@@ -1,5 +1,5 @@
-//! Which listener takes a request: of those at the port where it came in, the one whose hostname is the nearest. What hangs at
-//! others is not to be had there.
+//! Selects the listener for a request: among the listeners on its port, the one with the most specific hostname. Routes
+//! attached only to other listeners are not considered.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -7,29 +7,29 @@ use std::fmt;
 use super::host::ByHost;
 use super::{Listener, Protocol, Snapshot};
 
-/// A listener by its place in [`Snapshot::listeners`].
+/// An index into [`Snapshot::listeners`].
 pub type Door = usize;
 
-/// Where and how a client came in.
+/// The port and protocol on which a client connected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Entrance {
-    /// The port that it connected to.
+    /// The port that the client connected to.
     pub port: u16,
-    /// What it speaks there.
+    /// The protocol of the connection.
     pub protocol: Protocol,
-    /// By the node's own address. Where no listener names its port, that stands for the listeners of all ports; of those with
-    /// one hostname, for the first.
+    /// Whether this is the node's own listen address. If no listener uses its port, that address serves the listeners
+    /// of all ports. Among listeners with the same hostname, it serves the first.
     pub is_own: bool,
 }
 
-/// The listeners by port and host.
+/// An index of the listeners by port and host.
 #[derive(Debug, Default)]
 pub struct DoorTable {
     by_port: HashMap<(u16, Protocol), ByHost<Option<Door>>>,
     own: HashMap<Protocol, ByHost<Option<Door>>>,
 }
 
-/// Doors as they are shown.
+/// Formats a list of listener IDs.
 pub(super) struct Doors<'a>(pub(super) &'a [Door]);
 
 impl DoorTable {
@@ -43,7 +43,7 @@ impl DoorTable {
         table
     }
 
-    /// The listener that takes requests for a host (lower case, no port).
+    /// Returns the listener that serves `host` (lowercase, without a port).
     pub fn find(&self, entrance: Entrance, host: &str) -> Option<Door> {
         let Entrance { port, protocol, is_own } = entrance;
         let own = || self.own.get(&protocol).filter(|_| is_own);
@@ -53,12 +53,12 @@ impl DoorTable {
 }
 
 impl Snapshot {
-    /// The listener that takes requests for a host (lower case, no port).
+    /// Returns the listener that serves `host` (lowercase, without a port).
     pub fn door(&self, entrance: Entrance, host: &str) -> Option<Door> {
         self.doors.find(entrance, host)
     }
 
-    /// Whether a node's own address, at this port, leads to every listener.
+    /// Whether every listener is reachable through the node's own listen address on the given port.
     pub fn is_whole_at(&self, own: u16) -> bool {
         self.listeners.iter().enumerate().all(|(door, Listener { port, protocol, hostname, .. })| {
             let stands_for_all = || !self.doors.by_port.contains_key(&(own, *protocol));

@@ -1,34 +1,34 @@
-//! By which way upstreams are reached: straight, or through a proxy that opens tunnels (HTTP CONNECT).
+//! How upstreams are reached: directly, or through an HTTP CONNECT proxy.
 
 use std::fmt;
 
 use super::backend::Sensitive;
 
-/// The way to an upstream.
+/// The network path to an upstream.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Egress {
-    /// Nobody is in between.
+    /// Without a proxy.
     #[default]
     Straight,
     /// Through this proxy.
     Proxy(Proxy),
-    /// As the node's environment has it: `HTTPS_PROXY`, but for what `NO_PROXY` names.
+    /// Through the proxy in the node's `HTTPS_PROXY`, except for hosts in `NO_PROXY`.
     Surroundings,
 }
 
-/// A proxy that is spoken to in the clear; TLS to the upstream is inside the tunnel.
+/// An HTTP CONNECT proxy. The connection to it is plaintext, and upstream TLS runs inside the tunnel.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Proxy {
     /// `host:port`.
     pub address: String,
-    /// As whom, where it wants to know.
+    /// The credentials, if the proxy requires authentication.
     pub login: Option<Login>,
 }
 
-/// A name and its password.
+/// The username and password for a proxy.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Login {
-    /// The name.
+    /// The username.
     pub user: String,
     /// The password.
     pub password: Sensitive,
@@ -47,9 +47,9 @@ impl fmt::Display for Proxy {
 impl fmt::Display for Egress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Straight => f.write_str("nobody"),
+            Self::Straight => f.write_str("none"),
             Self::Proxy(proxy) => proxy.fmt(f),
-            Self::Surroundings => f.write_str("what the node's environment says"),
+            Self::Surroundings => f.write_str("from the node's environment"),
         }
     }
 }

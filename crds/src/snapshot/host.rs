@@ -1,19 +1,19 @@
-//! Host names as Gateway API matches them: exact, or `*.suffix` that stands for one or more leading labels.
+//! Gateway API hostname matching: an exact name, or `*.suffix`, where `*` matches one or more labels.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 
-/// A host name, or a wildcard over one.
+/// An exact or wildcard hostname.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum HostPattern {
-    /// This host alone.
+    /// Matches only this host.
     Exact(String),
-    /// Every host that ends in the suffix and has at least one label before it. Kept with its dot: `.example.com`.
+    /// Matches every host with at least one label before the suffix. The suffix includes its dot: `.example.com`.
     Wildcard(String),
 }
 
 impl HostPattern {
-    /// Reads `host` or `*.host`; lower case. The caller has checked the letters.
+    /// Parses `host` or `*.host` and converts it to lowercase. The caller has validated the characters.
     pub fn parse(text: &str) -> Self {
         let text = text.to_ascii_lowercase();
         match text.strip_prefix('*') {
@@ -22,7 +22,7 @@ impl HostPattern {
         }
     }
 
-    /// True when `host` (lower case, no port) is meant.
+    /// Whether the pattern matches `host` (lowercase, without a port).
     pub fn matches(&self, host: &str) -> bool {
         match self {
             Self::Exact(exact) => exact == host,
@@ -30,12 +30,12 @@ impl HostPattern {
         }
     }
 
-    /// True when every host of `other` is meant too.
+    /// Whether this pattern matches every host that `other` matches.
     pub(crate) fn covers(&self, other: &Self) -> bool {
         self.intersection(other).as_ref() == Some(other)
     }
 
-    /// The hosts that both mean, if any; the narrower of the two (Gateway API, HTTPRouteSpec.hostnames).
+    /// Returns the narrower pattern if the two overlap (Gateway API, HTTPRouteSpec.hostnames).
     pub fn intersection(&self, other: &Self) -> Option<Self> {
         match (self, other) {
             (Self::Exact(host), pattern) | (pattern, Self::Exact(host)) => {
@@ -48,17 +48,17 @@ impl HostPattern {
     }
 }
 
-/// Something for each host pattern, found by host: the nearest pattern first.
+/// A map from host patterns to values. A lookup by host yields the most specific pattern first.
 #[derive(Debug, Default)]
 pub(crate) struct ByHost<T> {
     exact: HashMap<String, T>,
-    /// By suffix with its leading dot.
+    /// Keyed by suffix, including the leading dot.
     wildcard: HashMap<String, T>,
     any: T,
 }
 
 impl<T: Default> ByHost<T> {
-    /// What is there for a pattern; none stands for every host.
+    /// Returns the value for a pattern, inserting a default if necessary. `None` is the pattern for any host.
     pub(crate) fn entry(&mut self, host: Option<&HostPattern>) -> &mut T {
         match host {
             Some(HostPattern::Exact(host)) => self.exact.entry(host.clone()).or_default(),
@@ -69,7 +69,7 @@ impl<T: Default> ByHost<T> {
 }
 
 impl<T> ByHost<T> {
-    /// What is there for a pattern, not for a host that it means.
+    /// Returns the value stored for exactly this pattern.
     pub(crate) fn get(&self, host: Option<&HostPattern>) -> Option<&T> {
         match host {
             Some(HostPattern::Exact(host)) => self.exact.get(host),
@@ -78,8 +78,8 @@ impl<T> ByHost<T> {
         }
     }
 
-    /// What patterns have that mean a host (lower case, no port), and how near each is: an exact one is nearer than any
-    /// wildcard, the longer of those nearer than the shorter, and what stands for every host has 0.
+    /// Returns the values of all patterns that match `host` (lowercase, without a port), most specific first, each with
+    /// its specificity: `usize::MAX` for an exact name, the suffix length for a wildcard, and 0 for any host.
     pub(crate) fn near<'a, 'h>(
         &'a self,
         host: &'h str,
@@ -91,7 +91,7 @@ impl<T> ByHost<T> {
         exact.into_iter().chain(wildcards).chain(std::iter::once((0, &self.any)))
     }
 
-    /// Each pattern as it is shown, in order.
+    /// Returns all values, sorted by formatted pattern.
     pub(crate) fn patterns(&self) -> BTreeMap<String, &T> {
         let exact = self.exact.iter().map(|(host, one)| (host.clone(), one));
         let wildcard = self.wildcard.iter().map(|(suffix, one)| (format!("*{suffix}"), one));

@@ -1,7 +1,7 @@
-//! Requests that are passed on as they are, by HTTPRoutes: which rule takes which request, and what it changes.
+//! The HTTPRoute table: matches requests to rules, and holds each rule's filters.
 //!
-//! Hosts are looked up as those of [`super::RouteTable`]; within one host Gateway API's precedence holds: exact path, longest
-//! prefix, method, most headers, most parameters, older route, name, order.
+//! Hosts are matched as in [`super::RouteTable`]. Within a host, Gateway API's precedence applies: exact path, longest
+//! prefix, method, most headers, most query parameters, oldest route, route name, rule order.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -24,93 +24,93 @@ pub struct HttpTable {
 /// One rule of an HTTPRoute.
 #[derive(Debug)]
 pub struct HttpRule {
-    /// What it has in common with the rules of models: a candidate for each backend, in order.
+    /// The part shared with model rules. It has one candidate for each backend, in order.
     pub rule: Arc<Rule>,
-    /// Changes for each candidate, beside the rule's own.
+    /// The header changes of each candidate, in addition to the rule's.
     pub of_candidates: Vec<HttpChanges>,
-    /// Changes for all.
+    /// The header changes for all candidates.
     pub changes: HttpChanges,
-    /// The host that the backend is told instead of the client's.
+    /// Replaces the client's Host header.
     pub host: Option<HeaderValue>,
-    /// The path that it is asked for.
+    /// Rewrites the path.
     pub path: Option<PathChange>,
-    /// The client is sent elsewhere instead.
+    /// Responds with a redirect instead of proxying.
     pub redirect: Option<Redirect>,
-    /// The share of backends that can't be called, beside the candidates' weights: its requests fail (Gateway API).
+    /// The total weight of invalid backends. Their share of the requests fails, as Gateway API requires.
     pub lost: u32,
-    /// It is no passage, but a place of an MCPRoute.
+    /// Set if the rule serves an MCPRoute endpoint instead of proxying.
     pub mcp: Option<McpPlace>,
 }
 
-/// Changes to headers.
+/// Changes to request and response headers.
 #[derive(Clone, Debug, Default)]
 pub struct HttpChanges {
-    /// Of the request.
+    /// Changes to the request headers.
     pub request: HeaderChanges,
-    /// Of the answer.
+    /// Changes to the response headers.
     pub response: HeaderChanges,
 }
 
-/// Changes to headers, in this order.
+/// Changes to headers, applied in field order.
 #[derive(Clone, Debug, Default)]
 pub struct HeaderChanges {
-    /// Written over what is there.
+    /// Headers to set, replacing existing values.
     pub set: Vec<(HeaderName, HeaderValue)>,
-    /// Written beside what is there.
+    /// Headers to append.
     pub add: Vec<(HeaderName, HeaderValue)>,
-    /// Taken away.
+    /// Headers to remove.
     pub remove: Vec<HeaderName>,
 }
 
-/// Another path.
+/// A path rewrite.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PathChange {
-    /// Instead of the whole.
+    /// Replaces the full path.
     Whole(String),
-    /// Instead of the prefix that was matched.
+    /// Replaces the matched prefix.
     Prefix(String),
 }
 
-/// Where a client is sent; what is absent stays as it was asked for.
+/// The target of a redirect. An unset part keeps its value from the request.
 #[derive(Clone, Debug)]
 pub struct Redirect {
     /// `http` or `https`.
     pub scheme: Option<String>,
-    /// Another host.
+    /// The new host.
     pub host: Option<String>,
-    /// Another port.
+    /// The new port.
     pub port: Option<u16>,
-    /// Another path.
+    /// The new path.
     pub path: Option<PathChange>,
-    /// From 301 to 308.
+    /// The status code, from 301 to 308.
     pub status: u16,
 }
 
-/// What of a request is looked at.
+/// The parts of a request that HTTPRoutes match on.
 #[derive(Clone, Copy, Debug)]
 pub struct HttpAsked<'a> {
-    /// The listener that took it.
+    /// The listener that accepted the request.
     pub door: Door,
-    /// Lower case, without port.
+    /// The host, in lowercase and without a port.
     pub host: &'a str,
-    /// Its method.
+    /// The request method.
     pub method: &'a Method,
-    /// Without the query.
+    /// The path, without the query.
     pub path: &'a str,
-    /// Without the question mark; empty where there is none.
+    /// The query, without the `?`. Empty if there is none.
     pub query: &'a str,
-    /// Its headers.
+    /// The request headers.
     pub headers: &'a HeaderMap,
 }
 
-/// The rule that takes a request.
+/// The result of a successful lookup.
 #[derive(Clone, Debug)]
 pub struct HttpFound {
-    /// It.
+    /// The matching rule.
     pub rule: Arc<HttpRule>,
-    /// Bytes of the path that it matched as a prefix.
+    /// The length of the matched path prefix, in bytes.
     pub prefix: usize,
-    /// How near the route's host is: see [`super::RouteTable::nearness`].
+    /// The specificity of the route's hostname. See `RouteTable::host_specificity`.
     pub nearness: usize,
 }
 
@@ -123,11 +123,11 @@ pub(crate) struct HttpMatch {
     pub(crate) query: Vec<(String, ValueMatch)>,
 }
 
-/// What a path must be.
+/// A condition on the path.
 #[derive(Clone, Debug)]
 pub(crate) enum PathCondition {
     Exact(String),
-    /// Without a slash at its end; empty for every path.
+    /// Has no trailing slash. An empty prefix matches every path.
     Prefix(String),
     Pattern(Regex),
 }
@@ -139,7 +139,7 @@ struct Entry {
     rule: Arc<HttpRule>,
 }
 
-/// One match of one rule, on its way into the table. They come in the order of routes, rules and matches.
+/// A match to insert into the table. Entries are ordered by route, rule and match.
 pub(crate) type NewHttpEntry = (HttpMatch, Arc<HttpRule>, Arc<[Attachment]>);
 
 impl HttpTable {
@@ -156,12 +156,12 @@ impl HttpTable {
         table
     }
 
-    /// Whether there is none.
+    /// Whether the table has no rules.
     pub fn is_empty(&self) -> bool {
         self.is_empty
     }
 
-    /// The rule that takes a request. Who follows it has seen to what its callers have to prove.
+    /// Returns the rule that matches a request. Authenticate the client before using the rule.
     pub fn find(&self, asked: &HttpAsked<'_>) -> Option<HttpFound> {
         for (nearness, entries) in self.hosts.near(asked.host) {
             let mut here = entries.iter().filter(|entry| entry.doors.contains(&asked.door));
@@ -173,10 +173,10 @@ impl HttpTable {
         None
     }
 
-    /// Each match in its order, for [`super::describe`].
+    /// Formats each match in order of precedence, for [`super::describe`].
     pub(super) fn lines(&self) -> Vec<String> {
         let line = |host: &str, Entry { doors, matches, rule }: &Entry| {
-            format!("{host}: {matches} at {} -> rule {}, passed on", Doors(doors), rule.rule.index)
+            format!("{host}: {matches} at {} -> rule {}, proxied", Doors(doors), rule.rule.index)
         };
         let hosts = self.hosts.patterns().into_iter();
         hosts.flat_map(|(host, all)| all.iter().map(|entry| line(&host, entry)).collect::<Vec<_>>()).collect()
@@ -184,7 +184,7 @@ impl HttpTable {
 }
 
 impl HttpMatch {
-    /// Every request.
+    /// Returns a match for all requests.
     pub(crate) fn everything() -> Self {
         let path = PathCondition::Prefix(String::new());
         Self { path, method: None, headers: Vec::new(), query: Vec::new() }
@@ -199,14 +199,14 @@ impl HttpMatch {
         (kind, length, self.method.is_some(), self.headers.len(), self.query.len())
     }
 
-    /// The length of the prefix that was matched.
+    /// Returns the length of the matched path prefix, or `None` if the request does not match.
     fn holds(&self, asked: &HttpAsked<'_>) -> Option<usize> {
         let prefix = self.path.holds(asked.path)?;
         let method = self.method.as_ref().is_none_or(|method| method == asked.method);
         let headers = || self.headers.iter().all(|header| header.holds("", asked.headers));
         let query = || {
             self.query.iter().all(|(name, wanted)| {
-                // Gateway API: of several of one name the first counts.
+                // Gateway API: if a parameter is repeated, only its first value is matched.
                 let mut pairs = form_urlencoded::parse(asked.query.as_bytes());
                 pairs.find(|(key, _)| key == name).is_some_and(|(_, value)| wanted.fits(value.as_bytes()))
             })
@@ -229,7 +229,7 @@ impl PathCondition {
 }
 
 impl PathChange {
-    /// What becomes of a path whose first `prefix` bytes were matched.
+    /// Rewrites `path`, of which the first `prefix` bytes were matched.
     pub fn apply(&self, path: &str, prefix: usize) -> String {
         match self {
             Self::Whole(whole) => whole.clone(),
@@ -243,7 +243,7 @@ impl PathChange {
 }
 
 impl HeaderChanges {
-    /// Makes them.
+    /// Applies the changes to `headers`.
     pub fn apply(&self, headers: &mut HeaderMap) {
         let Self { set, add, remove } = self;
         for (name, value) in set {

@@ -1,4 +1,4 @@
-//! Where something stands, and how far that is from a node.
+//! The locality of a node or endpoint, and the distance between two localities.
 
 use std::collections::BTreeMap;
 
@@ -6,35 +6,35 @@ use std::collections::BTreeMap;
 const REGION: &str = "topology.kubernetes.io/region";
 const ZONE: &str = "topology.kubernetes.io/zone";
 
-/// A region and a zone; empty where nobody said.
+/// A region and a zone. Each is empty if unknown.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Locality {
-    /// As `--region` of nodes.
+    /// The region, comparable with a node's `--region`.
     pub region: String,
-    /// As their `--zone`.
+    /// The zone, comparable with a node's `--zone`.
     pub zone: String,
 }
 
-/// The nearest first.
+/// The distance between two localities, ordered from nearest to farthest.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Distance {
     /// In the same zone.
     Zone,
     /// In the same region.
     Region,
-    /// Elsewhere, or nobody knows.
+    /// In another region, or unknown.
     #[default]
     Far,
 }
 
 impl Locality {
-    /// With what labels say where this says nothing.
+    /// Fills empty fields from the well-known topology labels.
     pub(crate) fn or_labelled(self, labels: &BTreeMap<String, String>) -> Self {
         let or = |own: String, label| labels.get(label).filter(|_| own.is_empty()).cloned().unwrap_or(own);
         Self { region: or(self.region, REGION), zone: or(self.zone, ZONE) }
     }
 
-    /// Zones of two regions may have the same name.
+    /// Returns the distance to `other`. Zones with the same name in different regions are different zones.
     pub fn distance(&self, other: &Self) -> Distance {
         let same = |one: &str, other: &str| (!one.is_empty() && !other.is_empty()).then(|| one == other);
         match (same(&self.region, &other.region), same(&self.zone, &other.zone)) {

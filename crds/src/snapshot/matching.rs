@@ -1,30 +1,31 @@
-//! One condition on one request header.
+//! Conditions on request headers.
 
 use std::fmt;
 
 use http::{HeaderMap, HeaderName};
 use regex::Regex;
 
-/// A header and what its value must be.
+/// A condition on a header's value.
 #[derive(Clone, Debug)]
 pub(crate) struct HeaderMatch {
     pub(crate) name: HeaderName,
     pub(crate) value: ValueMatch,
 }
 
-/// What a value must be.
+/// An exact value or a regular expression.
 #[derive(Clone, Debug)]
 pub(crate) enum ValueMatch {
     Exact(String),
-    /// Anchored at both ends, as Envoy matches.
+    /// Anchored at both ends, as in Envoy.
     Pattern(Regex),
 }
 
-/// Bound on a compiled pattern, so that one manifest can't take the gateway's memory.
+/// The max size of a compiled regular expression, so that a manifest cannot exhaust the gateway's memory.
 const PATTERN_BYTES: usize = 1 << 18;
 
 impl HeaderMatch {
-    /// True when one of the header's values fits. The model's header is read from `model`: the gateway made it.
+    /// Whether any value of the header matches. The model header is matched against `model`, never against a client's
+    /// header.
     pub(crate) fn holds(&self, model: &str, headers: &HeaderMap) -> bool {
         if self.name == super::MODEL_HEADER {
             return self.value.fits(model.as_bytes());
@@ -34,14 +35,14 @@ impl HeaderMatch {
 }
 
 impl ValueMatch {
-    /// A pattern that must fit the whole value.
+    /// Compiles a regular expression that must match the entire value.
     pub(crate) fn pattern(text: &str) -> Result<Self, String> {
         Self::anchored(text).map(Self::Pattern)
     }
 
-    /// The pattern itself.
+    /// Compiles a regular expression, anchored at both ends.
     pub(crate) fn anchored(text: &str) -> Result<Regex, String> {
-        // Checked alone first: `a)(b` would be valid only inside the group.
+        // Validate the pattern on its own first: `a)(b` would become valid inside the group.
         let build = |text: &str| {
             regex::RegexBuilder::new(text)
                 .size_limit(PATTERN_BYTES)
@@ -53,7 +54,7 @@ impl ValueMatch {
         build(&format!("^(?:{text})$"))
     }
 
-    /// The one value that fits, if there is only one.
+    /// Returns the value if this is an exact match.
     pub(crate) fn exact(&self) -> Option<&str> {
         match self {
             Self::Exact(exact) => Some(exact),

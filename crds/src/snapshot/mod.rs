@@ -1,6 +1,6 @@
-//! Configuration as the gateway needs it: every reference resolved, every default applied, nothing left to validate.
+//! The compiled configuration: all references are resolved, defaults are applied, and everything is validated.
 //!
-//! A request holds one snapshot from start to end. Snapshots are immutable and made only by [`crate::compile`].
+//! A request uses one snapshot from start to end. Snapshots are immutable, and only [`crate::compile`] creates them.
 
 mod backend;
 mod clouds;
@@ -59,7 +59,7 @@ pub use referred::Referred;
 pub use table::RouteTable;
 pub use tags::Tags;
 
-pub(crate) use cost::{EXPRESSION_BYTES, Expression, Measure};
+pub(crate) use cost::{MAX_EXPRESSION_BYTES, Expression, Measure};
 pub(crate) use http_table::{HttpMatch, NewHttpEntry, PathCondition};
 pub(crate) use matching::{HeaderMatch, ValueMatch};
 pub(crate) use mcp::{McpClaim, McpCondition, McpRule, McpTool, Names};
@@ -71,32 +71,32 @@ pub(crate) use referred::selects;
 pub(crate) use specificity::MatchSyntax;
 pub(crate) use table::{Attachment, Listing, NewEntry, TableBuilder};
 
-/// The header that carries the request's model to the matches; set by the gateway, never by a client.
+/// The header name under which route matches see the request's model. Set by the gateway, never by a client.
 pub const MODEL_HEADER: &str = "x-ai-eg-model";
 
-/// Everything that serves, at one moment.
+/// One version of the compiled configuration.
 #[derive(Debug, Default)]
 pub struct Snapshot {
-    /// What Gateways ask to be opened: of older ones first.
+    /// The listeners of all Gateways, oldest Gateway first.
     pub listeners: Vec<Listener>,
-    /// The same by port and host.
+    /// An index of the listeners by port and host.
     pub doors: DoorTable,
-    /// Every backend that a rule may call, once, ordered by name.
+    /// The distinct backends of all rules, sorted by name.
     pub backends: Vec<Arc<Backend>>,
-    /// Who answers which request.
+    /// The rules for model requests.
     pub routes: RouteTable,
-    /// What is passed on as it is.
+    /// The rules of HTTPRoutes and MCPRoutes.
     pub http: HttpTable,
-    /// Who may spend what.
+    /// Consumers, token issuers, budgets and prices.
     pub quota: Quota,
-    /// The Secrets, ConfigMaps and Services that it was made with, and those that were not there.
+    /// The Secrets, ConfigMaps and Services that the configuration references, including missing ones.
     pub referred: Referred,
 }
 
-/// A namespace and a name, shown as `namespace/name`.
+/// A namespace and a name, formatted as `namespace/name`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ResourceName {
-    /// The namespace; empty for kinds that have none.
+    /// The namespace. Empty for cluster-scoped kinds.
     pub namespace: String,
     /// The name.
     pub name: String,
@@ -105,89 +105,89 @@ pub struct ResourceName {
 /// One listener of one Gateway.
 #[derive(Clone, Debug)]
 pub struct Listener {
-    /// The Gateway that asks for it.
+    /// The Gateway that defines the listener.
     pub gateway: ResourceName,
     /// The listener's name in that Gateway.
     pub name: String,
     /// The port to listen on.
     pub port: u16,
-    /// Clear text or TLS.
+    /// Plaintext or TLS.
     pub protocol: Protocol,
-    /// The hosts it serves; all when absent.
+    /// The hosts that the listener serves. If `None`, it serves all.
     pub hostname: Option<HostPattern>,
-    /// What it proves itself with, each with the key that belongs to it; at least one for HTTPS.
+    /// The server certificates with their private keys. An HTTPS listener has at least one.
     pub certificates: Vec<Arc<CertifiedKey>>,
-    /// `host:port` of the HTTP CONNECT proxy that the Gateway's upstream traffic takes.
+    /// The HTTP CONNECT proxy for the Gateway's upstream traffic.
     pub forward_proxy: Option<Proxy>,
-    /// The largest body of a request; as the node's settings say where absent.
+    /// The max size of a request body. If `None`, the node's setting applies.
     pub body_bytes: Option<u64>,
 }
 
-/// What a listener speaks.
+/// The protocol of a listener.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Protocol {
-    /// Clear text.
+    /// Plaintext HTTP.
     Http,
-    /// TLS that ends here.
+    /// HTTP over TLS, terminated by the gateway.
     Https,
 }
 
-/// One rule of one route, ready to be followed.
+/// A compiled routing rule.
 #[derive(Debug)]
 pub struct Rule {
-    /// The route it is part of.
+    /// The route that contains the rule.
     pub route: ResourceName,
-    /// Its own name, if it has one.
+    /// The rule's name, if it has one.
     pub name: Option<String>,
-    /// The Gateway where it hangs: a route at several has rules for each.
+    /// The Gateway that the rule is attached to. A route with several Gateways has separate rules for each.
     pub gateway: ResourceName,
-    /// The models that its matches ask for by name.
+    /// The models that the rule matches by exact name.
     pub models: Vec<String>,
-    /// Some match takes models that it does not name.
+    /// Whether the rule also matches models that are not in `models`.
     pub any_model: bool,
-    /// What callers have to prove; nothing more than the Consumers ask for when absent.
+    /// The authentication that a policy requires. If `None`, only Consumer authentication applies.
     pub access: Option<Arc<Access>>,
-    /// What may be called, the lowest priority number first. Empty: every reference failed or none was given.
+    /// The backends, lowest priority number first. Empty if the rule has no valid backend reference.
     pub candidates: Vec<Candidate>,
-    /// Bound on the whole exchange, the stream included; none when the route says `0s`.
+    /// The max duration of the request, including the stream. `None` means no limit.
     pub request_timeout: Option<Duration>,
-    /// Bound on one attempt.
+    /// The max duration of one attempt.
     pub attempt_timeout: Option<Duration>,
-    /// Bound on silence of the upstream.
+    /// The max time without data from the upstream.
     pub stream_idle_timeout: Option<Duration>,
-    /// How often backends are tried.
+    /// The retry settings.
     pub trying: Trying,
-    /// What a finished request is charged, by key.
+    /// The costs to calculate for a completed request.
     pub costs: Vec<Cost>,
-    /// What its rows of the ledger are tagged with.
+    /// The tags for the rule's ledger rows.
     pub tags: Tags,
-    /// Dense number of the rule in this snapshot.
+    /// The rule's index in this snapshot. Indexes are contiguous.
     pub index: usize,
 }
 
-/// How often backends are tried.
+/// The retry settings of a rule.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Trying {
-    /// Attempts after the first; as the gateway has it where absent.
+    /// The max number of attempts after the first. If `None`, the gateway's default applies.
     pub retries: Option<u32>,
-    /// Statuses of answers that are tried again, beside those that always are.
+    /// Response statuses to retry, in addition to those that are always retried.
     pub statuses: Box<[u16]>,
-    /// How long a stream waits for response headers before it goes to a fallback. None if the rule has explicit timeouts.
+    /// How long a stream waits for response headers before failing over. `None` if the rule has explicit timeouts.
     pub headers_timeout: Option<Duration>,
 }
 
-/// One backend that a rule may call, and how.
+/// A backend of a rule, with its per-rule settings.
 #[derive(Clone, Debug)]
 pub struct Candidate {
-    /// Whom to call.
+    /// The backend to call.
     pub backend: Arc<Backend>,
-    /// The model to ask for instead of the client's.
+    /// The model name to send instead of the client's.
     pub model_override: Option<ModelOverride>,
-    /// Share among the candidates of one priority; never 0.
+    /// The relative share among candidates of the same priority. Never 0.
     pub weight: u32,
     /// Lower numbers are tried first.
     pub priority: u32,
-    /// It serves only prompts that exceed the context window of another candidate.
+    /// If true, the candidate serves only prompts that exceed another candidate's context window.
     pub is_context_fallback: bool,
     /// Changes to the request's headers.
     pub headers: HeaderEdits,
@@ -198,19 +198,19 @@ pub struct Candidate {
 /// Changes to a request's headers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HeaderEdits {
-    /// Written over what is there.
+    /// Headers to set, replacing existing values.
     pub set: Vec<(HeaderName, HeaderValue)>,
-    /// Taken away.
+    /// Headers to remove.
     pub remove: Vec<HeaderName>,
 }
 
 impl Candidate {
-    /// The model that the backend is asked for when the client asks for `requested`.
+    /// Returns the model name to send to the backend for the client's `requested` model.
     pub fn model<'a>(&'a self, requested: &'a str) -> Cow<'a, str> {
         self.model_override.as_ref().map_or(Cow::Borrowed(requested), |name| name.apply(requested))
     }
 
-    /// The same if it does not depend on the request.
+    /// Returns the overriding model name if it does not depend on the request.
     pub fn fixed_model(&self) -> Option<&str> {
         self.model_override.as_ref()?.fixed()
     }
@@ -236,14 +236,14 @@ impl fmt::Display for ResourceName {
 }
 
 impl From<&ResourceName> for String {
-    /// As it is shown, for those who write it for every request.
+    /// Produces the same text as `Display`, but faster, for per-request use.
     fn from(ResourceName { namespace, name }: &ResourceName) -> Self {
         if namespace.is_empty() { name.clone() } else { [namespace, "/", name].concat() }
     }
 }
 
 impl ResourceName {
-    /// A name in a namespace.
+    /// Creates a namespaced name.
     pub fn new(namespace: impl Into<String>, name: impl Into<String>) -> Self {
         Self { namespace: namespace.into(), name: name.into() }
     }

@@ -1,5 +1,5 @@
-//! The model name that a backend receives instead of the client's. Each `*` in it stands for the text that the corresponding
-//! wildcard of the rule matched, so `openai/*` to `*` strips a prefix.
+//! The model name that a backend receives instead of the client's. Each `*` is replaced by the text that the rule's
+//! corresponding wildcard matched, so mapping `openai/*` to `*` strips a prefix.
 
 use std::borrow::Cow;
 use std::cmp::Reverse;
@@ -11,20 +11,20 @@ use regex::{Captures, Regex};
 use super::specificity::Specificity;
 use super::{HeaderMatch, MODEL_HEADER, ValueMatch};
 
-/// In a regular expression: an escape, a character class, or a wildcard (group 1).
+/// Matches an escape, a character class or a wildcard (group 1) in a regular expression.
 static WILDCARD: LazyLock<Regex> =
-    LazyLock::new(|| Regex::new(r"\\.|\[[^\]]*\]|(\.[*+])\??").expect("it is a valid pattern"));
+    LazyLock::new(|| Regex::new(r"\\.|\[[^\]]*\]|(\.[*+])\??").expect("the pattern is valid"));
 
 /// A compiled `modelNameOverride`.
 #[derive(Clone, Debug)]
 pub struct ModelOverride {
     name: String,
-    /// The rule's matches on the model, the most specific first, with a named group for each wildcard. Empty for a fixed name.
+    /// The rule's model matches, most specific first, with a named group for each wildcard. Empty for a fixed name.
     matches: Vec<ValueMatch>,
 }
 
 impl ModelOverride {
-    /// `conditions` are the matches of its rule.
+    /// Compiles the override `name`. `conditions` are the rule's matches.
     pub(crate) fn new(name: &str, conditions: &[Vec<HeaderMatch>]) -> Self {
         let is_needed = |header: &&HeaderMatch| header.name == MODEL_HEADER && name.contains('*');
         let mut matches: Vec<_> =
@@ -33,12 +33,12 @@ impl ModelOverride {
         Self { name: name.to_owned(), matches: matches.into_iter().map(with_groups).collect() }
     }
 
-    /// The name, if it is the same for all requests.
+    /// Returns the name if it is the same for all requests.
     pub fn fixed(&self) -> Option<&str> {
         (!self.name.contains('*')).then_some(&self.name)
     }
 
-    /// A `*` without a corresponding wildcard stands for the whole requested name.
+    /// Substitutes the wildcards. A `*` without a corresponding wildcard is replaced by the entire requested name.
     pub(super) fn apply(&self, requested: &str) -> Cow<'_, str> {
         if let Some(name) = self.fixed() {
             return Cow::Borrowed(name);
@@ -57,7 +57,7 @@ impl ModelOverride {
     }
 }
 
-/// The groups are lazy: `*/*` splits `vendor/org/model` at the first slash.
+/// Wraps each wildcard in a named group. The groups are lazy, so `*/*` splits `vendor/org/model` at the first slash.
 fn with_groups(value: &ValueMatch) -> ValueMatch {
     let ValueMatch::Pattern(pattern) = value else { return value.clone() };
     let mut index = 0;

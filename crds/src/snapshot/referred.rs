@@ -1,5 +1,5 @@
-//! What configuration takes of kinds whose objects mean nothing by themselves: most of a cluster's Secrets, ConfigMaps, Services
-//! and their addresses are for others, and are not kept here.
+//! Tracks the Secrets, ConfigMaps, Services and endpoints that the configuration references. Most such objects in a
+//! Kubernetes cluster belong to other applications and are not stored.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,12 +7,12 @@ use super::ResourceName;
 use crate::load::Loaded;
 use crate::resources::SERVICE_LABEL;
 
-/// What was looked for, whether it was there or not.
+/// The objects that the compiler looked up, whether or not they exist.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Referred {
-    /// By kind; EndpointSlices by the name of their Service.
+    /// The names by kind. EndpointSlices are recorded under the name of their Service.
     names: BTreeMap<&'static str, BTreeSet<ResourceName>>,
-    /// Of Pods: namespaces and the labels that were asked for.
+    /// The namespace and label selector of each Pod lookup.
     pods: BTreeSet<(String, BTreeMap<String, String>)>,
 }
 
@@ -28,7 +28,7 @@ impl Referred {
         self.pods.insert((namespace.to_owned(), labels.clone()));
     }
 
-    /// Takes what another version of the configuration looked for, too.
+    /// Adds the references of another configuration version.
     pub fn extend(&mut self, other: &Self) {
         for (kind, names) in &other.names {
             self.names.entry(kind).or_default().extend(names.iter().cloned());
@@ -36,7 +36,7 @@ impl Referred {
         self.pods.extend(other.pods.iter().cloned());
     }
 
-    /// Whether all that another one looked for was looked for here.
+    /// Whether this set contains all references of `other`.
     pub fn covers(&self, other: &Self) -> bool {
         let covers = |kind: &str, names: &BTreeSet<_>| {
             names.is_empty() || self.names.get(kind).is_some_and(|known| names.is_subset(known))
@@ -44,7 +44,7 @@ impl Referred {
         other.pods.is_subset(&self.pods) && other.names.iter().all(|(kind, names)| covers(kind, names))
     }
 
-    /// Whether an object was looked for.
+    /// Whether `object` is referenced.
     pub fn takes(&self, object: &Loaded) -> bool {
         if object.kind == "Pod" {
             let has = |(namespace, wanted): &(String, BTreeMap<String, String>)| {
@@ -61,7 +61,7 @@ impl Referred {
     }
 }
 
-/// Whether an object with these labels has all that are wanted.
+/// Whether `labels` contains every label in `selector`.
 pub(crate) fn selects(wanted: &BTreeMap<String, String>, labels: &BTreeMap<String, String>) -> bool {
     wanted.iter().all(|(name, value)| labels.get(name) == Some(value))
 }

@@ -1,4 +1,4 @@
-//! Precedence among matches on the model alone.
+//! Precedence among matches whose only condition is the model.
 //!
 //! Gateway API orders header matches by position. A rule written with `models` is ordered by specificity instead: against
 //! other such rules, and against header matches on the model.
@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 
 use super::{HeaderMatch, MODEL_HEADER, ValueMatch};
 
-/// How a rule's matches were written.
+/// The syntax in which a rule's matches were written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum MatchSyntax {
     /// `models: [...]`.
@@ -16,7 +16,7 @@ pub(crate) enum MatchSyntax {
     Headers,
 }
 
-/// How specific a match on the model is.
+/// The specificity of a model match.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Specificity {
     syntax: MatchSyntax,
@@ -28,12 +28,12 @@ enum Shape {
     Exact,
     /// The numbers of literal characters and of wildcards.
     Wildcard(usize, Reverse<usize>),
-    /// Any other regular expression. All that is known is that it is narrower than `*`.
+    /// Any other regular expression. It is only known to be narrower than `*`.
     Regex,
 }
 
 impl Specificity {
-    /// None unless the model is the only condition.
+    /// Returns `None` unless the model is the only condition.
     pub(super) fn of(headers: &[HeaderMatch], syntax: MatchSyntax) -> Option<Self> {
         let [HeaderMatch { name, value }] = headers else { return None };
         (name == MODEL_HEADER).then_some(Self { syntax, shape: shape(value) })
@@ -48,12 +48,12 @@ impl Specificity {
         }
     }
 
-    /// Whether nothing can override it.
+    /// Whether this is an exact match, which nothing can override.
     pub(super) fn is_exact(self) -> bool {
         self.shape == Shape::Exact
     }
 
-    /// Whether this match wins over one that is written before it.
+    /// Whether this match takes precedence over one that is ranked before it.
     pub(super) fn overrides(self, earlier: Self) -> bool {
         let is_narrower = match (self.shape, earlier.shape) {
             (Shape::Wildcard(literals, stars), Shape::Wildcard(other_literals, other_stars)) => {
@@ -75,7 +75,7 @@ fn shape(value: &ValueMatch) -> Shape {
     }
 }
 
-/// None if the anchored pattern has anything but literal characters, `.*` and `.+`.
+/// Returns `None` if the anchored pattern contains anything other than literal characters, `.*` and `.+`.
 fn wildcard_shape(anchored: &str) -> Option<Shape> {
     let mut characters = anchored.strip_prefix("^(?:")?.strip_suffix(")$")?.chars();
     let (mut literals, mut stars) = (0, 0);

@@ -1,13 +1,14 @@
-//! Who answers which request: an index over all matches of all rules.
+//! The routing table for model requests: an index of the matches of all rules.
 //!
 //! ```text
-//! host ─▶ exact table ─▶ longest wildcard … shortest ─▶ table of no host
+//! host ─▶ exact host ──▶ longest wildcard … shortest ─▶ any host
 //!            │
-//!            └─ model ─▶ entries that ask for exactly this model ┐ merged by rank
-//!                        entries that ask for no exact model     ┘
+//!            └─ model ─▶ entries that match exactly this model ┐ merged by rank
+//!                        entries without an exact model        ┘
 //! ```
 //!
-//! A lookup touches the tables that the host names and, in each, the entries of one model and those of none.
+//! A lookup reads only the tables that match the host and, in each, the entries for the requested model and those
+//! without an exact model.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
@@ -20,20 +21,20 @@ use super::host::ByHost;
 use super::specificity::{MatchSyntax, Specificity};
 use super::{Access, Door, HeaderMatch, HostPattern, MODEL_HEADER, Rule, ValueMatch};
 
-/// The compiled routes, indexed: looking a request up does not scan all routes.
+/// The compiled routes, indexed so that a lookup does not scan all of them.
 #[derive(Debug, Default)]
 pub struct RouteTable {
     hosts: ByHost<HostTable>,
-    /// What callers may have to prove at each door; None: nothing.
+    /// The distinct authentication requirements of each listener's rules. `None` stands for rules without any.
     guards: HashMap<Door, Vec<Option<Arc<Access>>>>,
     rules: Vec<Arc<Rule>>,
-    /// See [`TableBuilder::withhold`].
+    /// The models of rejected routes. See `TableBuilder::block_models`.
     withheld: Vec<(Specificity, ValueMatch)>,
     #[cfg(test)]
     pub(crate) looked_at: std::sync::atomic::AtomicUsize,
 }
 
-/// All entries of one host pattern, each list in order of rank.
+/// The entries of one host pattern. Each list is sorted by rank.
 #[derive(Debug, Default)]
 struct HostTable {
     by_model: HashMap<String, Vec<Entry>>,
@@ -41,7 +42,7 @@ struct HostTable {
     listed: Vec<Listed>,
 }
 
-/// One match of one rule. The exact model is not among the headers: the index holds it.
+/// One match of one rule. An exact model is the index key, and is not repeated in `headers`.
 #[derive(Clone, Debug)]
 struct Entry {
     rank: usize,
@@ -51,35 +52,35 @@ struct Entry {
     rule: Arc<Rule>,
 }
 
-/// A model for the list, and where it is served.
+/// An entry of the model list, and the listeners that serve it.
 #[derive(Clone, Debug)]
 struct Listed {
     model: ListedModel,
     doors: Arc<[Door]>,
 }
 
-/// A listener that a route hangs on, and the hosts that both serve.
+/// A listener that a route is attached to, and the hosts that both serve.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Attachment {
     pub(crate) host: Option<HostPattern>,
     pub(crate) door: Door,
 }
 
-/// How a rule's models are listed.
+/// The attributes of a rule's models in the model list.
 #[derive(Clone, Debug)]
 pub(crate) struct Listing {
     pub(crate) owned_by: String,
     pub(crate) created_at_s: u64,
 }
 
-/// One match of one rule, on its way into the table. Entries come in the order of routes, rules and matches.
+/// A match to insert into the table. Entries are ordered by route, rule and match.
 #[derive(Debug)]
 pub(crate) struct NewEntry {
     pub(crate) rule: Arc<Rule>,
     pub(crate) headers: Vec<HeaderMatch>,
     pub(crate) syntax: MatchSyntax,
     pub(crate) attachments: Arc<[Attachment]>,
-    /// None: the rule's models are not listed.
+    /// If `None`, the rule's models are omitted from the model list.
     pub(crate) listing: Option<Listing>,
 }
 
@@ -92,17 +93,19 @@ pub(crate) struct TableBuilder {
 }
 
 impl RouteTable {
-    /// The rule that answers at a door. `host`: lower case, without port. `model` is what the body asks for.
+    /// Returns the matching rule on a listener. `host` is lowercase and has no port. `model` is from the request body.
     ///
-    /// None also where callers have something to prove: who calls this does not ask for it. See [`Self::find_guarded`].
+    /// Also returns `None` if the rule requires authentication. Callers that authenticate use
+    /// `find_including_protected`.
     ///
-    /// More specific hosts go first; then Gateway API's precedence: most header matches, older route, name, order.
-    /// Where `models` is involved, a more specific name overrides that order.
+    /// More specific hosts are tried first. Within a host, Gateway API's precedence applies: most header matches,
+    /// oldest route, route name, rule order. If a rule uses `models`, a more specific model name overrides that order.
     pub fn find(&self, door: Door, host: &str, model: &str, headers: &HeaderMap) -> Option<&Arc<Rule>> {
         self.find_guarded(door, host, model, headers).filter(|rule| rule.access.is_none())
     }
 
-    /// As [`Self::find`], for callers of it that see to the rule's `access` before they serve it.
+    /// Like [`Self::find`], but includes rules that require authentication. The caller must enforce the rule's
+    /// `access`.
     pub fn find_guarded(
         &self,
         door: Door,
@@ -135,7 +138,7 @@ impl RouteTable {
         None
     }
 
-    /// The models of this host for the models endpoint, without duplicates, in order of precedence.
+    /// Returns the distinct models of this host for the model list, in order of precedence.
     pub fn models(&self, door: Door, host: &str) -> Vec<ListedModel> {
         let mut seen = HashSet::new();
         let listed = self.hosts.near(host).flat_map(|(_, table)| &table.listed);
@@ -145,8 +148,8 @@ impl RouteTable {
             .collect()
     }
 
-    /// How near the host of the nearest route is that serves this one; none where there is none. The larger, the nearer: an
-    /// exact one is nearer than any wildcard, and that is nearer than none.
+    /// Returns the specificity of the best hostname under which a route serves `host`, or `None` if no route does. An
+    /// exact name ranks above any wildcard, and a wildcard ranks above no hostname.
     pub fn nearness(&self, door: Door, host: &str) -> Option<usize> {
         let serves = |entries: &[Entry]| entries.iter().any(|entry| entry.doors.contains(&door));
         let is_served =
@@ -154,17 +157,17 @@ impl RouteTable {
         self.hosts.near(host).find(|(_, table)| is_served(table)).map(|(nearness, _)| nearness)
     }
 
-    /// What callers have to prove at a door, each kind once; None where some rule asks for nothing.
+    /// Returns the distinct authentication requirements of a listener's rules. `None` stands for rules without any.
     pub fn guards(&self, door: Door) -> &[Option<Arc<Access>>] {
         self.guards.get(&door).map_or(&[], Vec::as_slice)
     }
 
-    /// Every rule, by its dense index.
+    /// Returns all rules, by index.
     pub fn rules(&self) -> &[Arc<Rule>] {
         &self.rules
     }
 
-    /// Each pattern with its entries in order: for [`super::describe`].
+    /// Formats the entries of each host pattern in order, for [`super::describe`].
     pub(super) fn patterns(&self) -> BTreeMap<String, Vec<String>> {
         self.hosts.patterns().into_iter().map(|(host, table)| (host, table.lines())).collect()
     }
@@ -198,7 +201,7 @@ impl Entry {
     }
 }
 
-/// Both lists as one, by rank.
+/// Merges two lists that are sorted by rank.
 fn merge<'a>(mut a: &'a [Entry], mut b: &'a [Entry]) -> impl Iterator<Item = &'a Entry> {
     std::iter::from_fn(move || {
         let from = match (a.first(), b.first()) {
@@ -213,22 +216,23 @@ fn merge<'a>(mut a: &'a [Entry], mut b: &'a [Entry]) -> impl Iterator<Item = &'a
 }
 
 impl TableBuilder {
-    /// The index that the next rule must carry.
+    /// Returns the index that the next rule must have.
     pub(crate) fn next_index(&self) -> usize {
         self.rules.len()
     }
 
-    /// Takes a rule; its entries follow by [`Self::add`].
+    /// Adds a rule. Add its matches with [`Self::add`].
     pub(crate) fn add_rule(&mut self, rule: &Arc<Rule>) {
         self.rules.push(Arc::clone(rule));
     }
 
-    /// Takes one match of a rule.
+    /// Adds one match of a rule.
     pub(crate) fn add(&mut self, entry: NewEntry) {
         self.entries.push(entry);
     }
 
-    /// Keeps the models of rejected routes from broader rules: a typo must not send private prompts to a public provider.
+    /// Stops broader rules from serving the models of rejected routes: a typo must not send private prompts to a public
+    /// provider.
     pub(crate) fn withhold(&mut self, models: impl Iterator<Item = HeaderMatch>) {
         for model in models {
             let specificity = Specificity::of(std::slice::from_ref(&model), MatchSyntax::Models);
@@ -236,7 +240,7 @@ impl TableBuilder {
         }
     }
 
-    /// Ranks everything. The sort is stable, so that equals stay in the order in which they came.
+    /// Ranks and indexes the entries. The sort is stable, so ties keep their insertion order.
     pub(crate) fn build(mut self) -> RouteTable {
         self.entries.sort_by_key(|entry| std::cmp::Reverse(entry.headers.len()));
         let mut table = RouteTable { rules: self.rules, withheld: self.withheld, ..RouteTable::default() };
@@ -289,7 +293,7 @@ fn insert(table: &mut RouteTable, rank: usize, entry: NewEntry) {
     }
 }
 
-/// The doors where a route hangs, for each of its hosts.
+/// Groups a route's listeners by host.
 pub(super) fn by_host(attachments: &[Attachment]) -> BTreeMap<Option<&HostPattern>, Arc<[Door]>> {
     let mut doors: BTreeMap<Option<&HostPattern>, Vec<Door>> = BTreeMap::new();
     for Attachment { host, door } in attachments {

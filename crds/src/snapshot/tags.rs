@@ -1,31 +1,32 @@
-//! Tags: what a route adds to its rows of the ledger, as a fixed value or from a header.
+//! Tags that a route adds to its ledger rows. A tag's value is fixed or comes from a request header.
 
 use std::collections::BTreeMap;
 
 use http::{HeaderMap, HeaderName};
 
-/// Of a longer value the beginning is kept.
+/// Longer values are truncated to this length.
 pub(crate) const MOST_VALUE_BYTES: usize = 64;
 
 /// A route's tags, by name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tags(pub(crate) BTreeMap<String, Tag>);
 
-/// Where a tag's value comes from.
+/// The source of a tag's value.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Tag {
     pub(crate) header: Option<HeaderName>,
-    /// Counts where the header is absent.
+    /// Used if the header is missing.
     pub(crate) value: Option<String>,
 }
 
 impl Tags {
-    /// Whether two requests of the route may have different ones.
+    /// Whether any tag depends on a request header.
     pub fn look_at_headers(&self) -> bool {
         self.0.values().any(|tag| tag.header.is_some())
     }
 
-    /// A request's tags as a JSON object; empty where it has none. What would need an escape becomes `_`.
+    /// Returns a request's tags as a JSON object, or an empty string if it has none. Characters that would need
+    /// escaping become `_`.
     pub fn of(&self, headers: &HeaderMap) -> String {
         let mut text = String::new();
         for (name, Tag { header, value }) in &self.0 {

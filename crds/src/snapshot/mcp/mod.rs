@@ -1,4 +1,4 @@
-//! Servers of tools (Model Context Protocol) behind one path: which there are, how they are reached, and who may use what.
+//! A compiled MCPRoute: its MCP (Model Context Protocol) servers, their credentials, and the authorization rules.
 
 mod permission;
 
@@ -14,124 +14,124 @@ use super::{Jwks, ResourceName, Rule, Sensitive};
 pub use permission::{McpAsked, McpCaller, Permissions, Verdict};
 pub(crate) use permission::{McpClaim, McpCondition, McpRule, McpTool};
 
-/// What a path of an MCPRoute leads to.
+/// An HTTP endpoint of an MCPRoute.
 #[derive(Debug)]
 pub enum McpPlace {
-    /// The servers.
+    /// The MCP endpoint itself.
     Servers(Arc<McpRoute>),
-    /// What clients are told of the resource, as JSON (RFC 9728).
+    /// The protected resource metadata, as JSON (RFC 9728).
     Resource(String),
-    /// Who issues tokens for it, and says more of itself there (RFC 8414).
+    /// The authorization server's metadata (RFC 8414), located through its key set.
     Issuer(Jwks),
 }
 
 /// One MCPRoute.
 #[derive(Debug)]
 pub struct McpRoute {
-    /// Its name.
+    /// The resource's name.
     pub name: ResourceName,
-    /// Where clients find it.
+    /// The HTTP path of the MCP endpoint for clients.
     pub path: String,
-    /// The servers, in their order.
+    /// The servers, in configuration order.
     pub servers: Vec<McpServer>,
-    /// What budgets, prices and the ledger know each by: a rule that leads to it alone.
+    /// One rule for each server, which identifies it to budgets, prices and the ledger.
     pub rules: Vec<Arc<Rule>>,
-    /// Which of them a client gets to see; all when absent.
+    /// Selects the servers that are visible to a client. If `None`, all are.
     pub selector: Option<Arc<Permissions>>,
-    /// Who may ask them for what; everybody for everything when absent.
+    /// The authorization rules. If `None`, all requests are allowed.
     pub authorization: Option<Arc<Permissions>>,
-    /// Where clients read which tokens they need, below their own host.
+    /// The path of the protected resource metadata, relative to the request's host.
     pub resource_metadata: Option<String>,
     /// Scopes that a token may need.
     pub scopes: Vec<String>,
 }
 
-/// One server of tools.
+/// An MCP server.
 #[derive(Debug)]
 pub struct McpServer {
-    /// Its name, as names of tools begin.
+    /// The server's name, which is also the prefix of its tool names.
     pub name: String,
-    /// Where it is found at its address.
+    /// The HTTP path of the server's MCP endpoint.
     pub path: String,
-    /// Whether its tools and prompts are named after it.
+    /// Whether tool and prompt names are prefixed with the server's name.
     pub is_prefixed: bool,
-    /// Which of its tools are shown.
+    /// Selects the tools to expose.
     pub tools: NameFilter,
-    /// Which of its prompts are shown.
+    /// Selects the prompts to expose.
     pub prompts: NameFilter,
-    /// What the gateway proves itself with.
+    /// The API key with which the gateway authenticates.
     pub key: Option<McpKey>,
-    /// Where a user's token is exchanged for one that the server takes.
+    /// Exchanges a user's token for one that the server accepts.
     pub exchange: Option<TokenExchange>,
-    /// Headers of clients that go there, and their names there.
+    /// The client headers to forward, as pairs of client-side and server-side name.
     pub forwarded: Vec<(HeaderName, HeaderName)>,
 }
 
-/// How a user's token is exchanged for one that a server takes (RFC 8693).
+/// The settings for OAuth token exchange (RFC 8693).
 #[derive(Clone, Debug)]
 pub struct TokenExchange {
     /// The token endpoint.
     pub endpoint: String,
-    /// The gateway's name and secret there.
+    /// The gateway's client ID and secret for the token endpoint.
     pub client: Option<(String, Sensitive)>,
-    /// What is asked for, but for tokens.
+    /// The form fields of the exchange request, except for the tokens.
     pub fields: Vec<(&'static str, String)>,
-    /// Who acts for the user.
+    /// The actor token.
     pub actor: Option<Actor>,
-    /// Tokens are kept no longer.
+    /// The max time to cache an exchanged token.
     pub keep: Option<Duration>,
 }
 
-/// A token that says who acts for a user.
+/// A token that identifies the party acting for a user.
 #[derive(Clone, Debug)]
 pub enum Actor {
-    /// It is this.
+    /// A static token.
     Token(Sensitive),
-    /// It is made for each exchange.
+    /// A JWT that is signed for each exchange.
     Signed {
         /// `iss`
         issuer: String,
         /// `sub`
         subject: String,
-        /// What signs it: PEM, or the secret of an HMAC.
+        /// The signing key in PEM format, or an HMAC secret.
         key: Sensitive,
-        /// As RFC 7518 names it.
+        /// The algorithm's name in RFC 7518.
         algorithm: String,
-        /// How long it is good.
+        /// The token's lifetime.
         life: Duration,
     },
 }
 
-/// A key, and where it is shown.
+/// An API key and its location in the request.
 #[derive(Debug)]
 pub struct McpKey {
     /// The key.
     pub value: Sensitive,
-    /// Where it stands.
+    /// The key's location in the request.
     pub place: McpKeyPlace,
-    /// A client's own key there goes before it.
+    /// If true, a key that the client sends in this location takes precedence.
     pub only_if_absent: bool,
 }
 
-/// Where a key stands.
+/// The location of an API key in a request.
 #[derive(Debug)]
 pub enum McpKeyPlace {
-    /// In `Authorization`, as a bearer's.
+    /// In `Authorization`, as a bearer token.
     Bearer,
-    /// In this header, as it is.
+    /// In this header, without a prefix.
     Header(HeaderName),
-    /// In this parameter of the query.
+    /// In this query parameter.
     Query(String),
 }
 
-/// Some names. What is excluded is so although it is included.
+/// Selects names. Exclusions take precedence over inclusions.
 #[derive(Debug, Default)]
 pub struct NameFilter {
     pub(crate) include: Option<Names>,
     pub(crate) exclude: Option<Names>,
 }
 
-/// Names, or patterns of them.
+/// A list of exact names or regular expressions.
 #[derive(Debug)]
 pub(crate) enum Names {
     Exact(Vec<String>),
@@ -139,7 +139,7 @@ pub(crate) enum Names {
 }
 
 impl McpRoute {
-    /// How each server's names appear to clients, in their order.
+    /// Returns the naming scheme of each server, in order.
     pub fn namings(&self) -> impl Iterator<Item = Naming> {
         let is_alone = self.servers.len() == 1;
         self.servers.iter().enumerate().map(move |(place, server)| Naming {
@@ -152,7 +152,7 @@ impl McpRoute {
 }
 
 impl NameFilter {
-    /// Whether it lets this name through.
+    /// Whether the filter allows `name`.
     pub fn shows(&self, name: &str) -> bool {
         let is_in = |names: &Names| match names {
             Names::Exact(all) => all.iter().any(|one| one == name),
@@ -161,12 +161,12 @@ impl NameFilter {
         self.include.as_ref().is_none_or(is_in) && !self.exclude.as_ref().is_some_and(is_in)
     }
 
-    /// Whether it lets every name through.
+    /// Whether the filter allows every name.
     pub fn shows_all(&self) -> bool {
         self.include.is_none() && self.exclude.is_none()
     }
 
-    /// Whether it names what it lets through one by one.
+    /// Whether the allowed names are an explicit list.
     pub fn is_a_list(&self) -> bool {
         matches!(self.include, Some(Names::Exact(_)))
     }

@@ -1,5 +1,5 @@
-//! Rules on who may ask which server for what: by tokens' scopes and claims, by tool, and by CEL expressions. The first that fits
-//! counts. An expression that fails says no: what could not be checked is not opened.
+//! MCP authorization rules, which match on token scopes and claims, tools, and CEL expressions. The first matching rule
+//! applies. An expression that fails to evaluate denies the request.
 
 use std::fmt;
 
@@ -9,39 +9,39 @@ use serde_json::{Value, json};
 
 use crate::snapshot::cost;
 
-/// Yes or no.
+/// An authorization decision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// Yes.
+    /// The request is allowed.
     Allow,
-    /// No.
+    /// The request is denied.
     Deny,
 }
 
-/// Rules, and what holds where none does.
+/// An ordered list of rules and a default decision.
 #[derive(Debug)]
 pub struct Permissions {
     pub(crate) otherwise: Verdict,
     pub(crate) rules: Vec<McpRule>,
 }
 
-/// One rule.
+/// An authorization rule.
 #[derive(Debug)]
 pub(crate) struct McpRule {
-    /// All of these.
+    /// The token must have all of these scopes.
     pub(crate) scopes: Vec<String>,
-    /// All of these.
+    /// All of these claims must match.
     pub(crate) claims: Vec<McpClaim>,
-    /// One of these tools; anything when empty.
+    /// The request must be for one of these tools. If empty, any request matches.
     pub(crate) tools: Vec<McpTool>,
     pub(crate) condition: Option<McpCondition>,
     pub(crate) verdict: Verdict,
 }
 
-/// A claim, and values of which it has one.
+/// A claim that must contain one of `values`.
 #[derive(Debug)]
 pub(crate) struct McpClaim {
-    /// The way to it, one name a level.
+    /// The path to the claim, with one name for each nesting level.
     pub(crate) path: Vec<String>,
     pub(crate) values: Vec<String>,
 }
@@ -53,42 +53,42 @@ pub(crate) struct McpTool {
     pub(crate) tool: String,
 }
 
-/// A CEL expression that says yes or no.
+/// A Boolean CEL expression.
 pub(crate) struct McpCondition(Program);
 
-/// Who asks.
+/// The client's token claims and HTTP request.
 #[derive(Clone, Copy, Debug)]
 pub struct McpCaller<'a> {
-    /// What the token says; null without one.
+    /// The token's claims, or null if there is no token.
     pub claims: &'a Value,
-    /// The request's method, path and headers.
+    /// The HTTP method.
     pub method: &'a str,
-    /// Without the query.
+    /// The path, without the query.
     pub path: &'a str,
-    /// As they came.
+    /// The request headers, as received.
     pub headers: &'a HeaderMap,
 }
 
-/// What is asked for.
+/// The MCP operation to authorize.
 #[derive(Clone, Copy, Debug)]
 pub struct McpAsked<'a> {
-    /// Such as `tools/call`.
+    /// The MCP method, such as `tools/call`.
     pub method: &'a str,
-    /// The server.
+    /// The server's name.
     pub server: &'a str,
-    /// The tool as the server calls it; none for anything else.
+    /// The tool's name on the server. `None` if the request is not for a tool.
     pub tool: Option<&'a str>,
-    /// What the client says beside.
+    /// The request's parameters.
     pub params: &'a Value,
 }
 
 impl Permissions {
-    /// Whether this caller may have it.
+    /// Returns the decision of the first matching rule, or the default.
     pub fn verdict(&self, caller: &McpCaller<'_>, asked: &McpAsked<'_>) -> Verdict {
         self.said(caller, asked).unwrap_or(self.otherwise)
     }
 
-    /// What a rule says of it, if one does.
+    /// Returns the decision of the first matching rule, if there is one.
     pub fn said(&self, caller: &McpCaller<'_>, asked: &McpAsked<'_>) -> Option<Verdict> {
         for rule in &self.rules {
             match rule.fits(caller, asked) {
@@ -100,8 +100,8 @@ impl Permissions {
         None
     }
 
-    /// Whether there is anything that this caller could say with it and be allowed: what an expression makes of a request's
-    /// parameters is not known before there are some.
+    /// Whether the operation could be allowed for some parameters. An expression that reads the parameters cannot be
+    /// decided without them.
     pub fn could_allow(&self, caller: &McpCaller<'_>, asked: &McpAsked<'_>) -> bool {
         for rule in &self.rules {
             match (rule.fits(caller, asked), rule.verdict) {
@@ -113,7 +113,7 @@ impl Permissions {
         self.otherwise == Verdict::Allow
     }
 
-    /// The scopes that would open it: those of the first rule for it that lacks nothing else.
+    /// Returns the scopes of the first allow rule that has scopes and whose tools and claims match.
     pub fn missing_scopes(&self, caller: &McpCaller<'_>, asked: &McpAsked<'_>) -> Vec<&str> {
         let opens = |rule: &&McpRule| {
             rule.verdict == Verdict::Allow
@@ -145,7 +145,8 @@ impl McpRule {
     }
 }
 
-/// `scope`, a text (RFC 8693, section 4.2), or the list that some issuers write.
+/// Returns the scopes in `scope` or `scp`: a space-separated string (RFC 8693, section 4.2) or, from some issuers, a
+/// list.
 fn scopes(claims: &Value) -> Vec<&str> {
     let written = [&claims["scope"], &claims["scp"]].into_iter().find(|value| !value.is_null());
     let Some(written) = written else { return Vec::new() };
@@ -165,7 +166,7 @@ impl McpClaim {
 }
 
 impl McpCondition {
-    /// Reads an expression. An error says what is wrong with it.
+    /// Compiles an expression. The error is a readable message.
     pub(crate) fn compile(text: &str) -> Result<Self, String> {
         cost::read_program(text, |program| Ok(Self(program)))
     }
@@ -198,7 +199,7 @@ impl McpCondition {
         context.add_variable("request", request).map_err(|error| error.to_string())?;
         match self.0.execute(&context) {
             Ok(CelValue::Bool(holds)) => Ok(holds),
-            Ok(other) => Err(format!("it gives a {}, not true or false", other.type_of())),
+            Ok(other) => Err(format!("the result has type {}, expected bool", other.type_of())),
             Err(error) => Err(error.to_string()),
         }
     }

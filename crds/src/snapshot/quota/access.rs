@@ -1,5 +1,5 @@
-//! What a SecurityPolicy asks of callers: a verified token, a known key, or both. Fetching key sets and verifying tokens is
-//! the gateway's; this says what to verify them against.
+//! The authentication that a SecurityPolicy requires: a JWT, an API key, or both. This module holds only the settings.
+//! The gateway fetches the key sets and verifies the tokens.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -10,101 +10,101 @@ use http::HeaderName;
 use super::consumers::ConsumerTable;
 use super::cors::Cors;
 
-/// What a rule's callers have to prove. All that is there must pass.
+/// The authentication requirements of a rule. Every configured check must pass.
 #[derive(Debug)]
 pub struct Access {
-    /// The policy that asks for it, as `namespace/name`.
+    /// The policy's name, as `namespace/name`.
     pub policy: String,
-    /// A token of one of these issuers.
+    /// JWT authentication.
     pub jwt: Option<JwtAccess>,
-    /// One of these keys.
+    /// API key authentication.
     pub api_keys: Option<ApiKeyAccess>,
-    /// Which pages of other sites may call.
+    /// The CORS settings.
     pub cors: Option<Arc<Cors>>,
 }
 
-/// A token that callers have to present.
+/// JWT authentication settings.
 #[derive(Debug)]
 pub struct JwtAccess {
-    /// The token must pass for one of them.
+    /// The token must be valid for one of these issuers.
     pub issuers: Vec<Arc<Issuer>>,
-    /// A request without a token passes; one with a token that fails never does.
+    /// Allows requests without a token. An invalid token is always refused.
     pub optional: bool,
 }
 
-/// A key that callers have to present.
+/// API key authentication settings.
 #[derive(Debug)]
 pub struct ApiKeyAccess {
-    /// The policy's own clients, each a consumer whose `user` is the client's id.
+    /// The policy's clients. Each is a consumer whose `user` is the client ID.
     pub clients: ConsumerTable,
-    /// Where the key is looked for; the first place that has one counts.
+    /// Where to look for the key. The first location that has one is used.
     pub sources: Vec<KeySource>,
-    /// The header that tells the upstream the client's id.
+    /// The header in which the client ID is sent to the upstream.
     pub client_header: Option<HeaderName>,
-    /// The upstream does not see the key.
+    /// Removes the key before the request is forwarded.
     pub sanitize: bool,
 }
 
-/// Where a key or a token stands in a request.
+/// The location of an API key or token in a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KeySource {
     /// In a header, after a prefix.
     Header {
         /// The header's name.
         name: HeaderName,
-        /// What stands before the key, such as `Bearer `; taken off where it is there.
+        /// The prefix before the key, such as `Bearer `. It is stripped if present.
         prefix: Cow<'static, str>,
     },
-    /// In a parameter of the query.
+    /// In a query parameter.
     Query(String),
     /// In a cookie.
     Cookie(String),
 }
 
-/// Who issues tokens, and how they are verified.
+/// A JWT issuer and the settings for verifying its tokens.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Issuer {
     /// The provider, as `namespace/policy/provider`.
     pub name: String,
-    /// What `iss` must be; not checked when absent.
+    /// The required `iss` claim. If `None`, the issuer is not checked.
     pub issuer: Option<String>,
-    /// Of what `aud` must have one; not checked when empty.
+    /// The `aud` claim must contain one of these. If empty, the audience is not checked.
     pub audiences: Vec<String>,
-    /// The keys that tokens are signed with.
+    /// The keys that verify token signatures.
     pub jwks: Jwks,
-    /// Claims that go into headers, over what the client sent there.
+    /// Claims to copy to headers, replacing the client's values.
     pub claims: Vec<ClaimHeader>,
-    /// Where the token is looked for.
+    /// Where to look for the token.
     pub sources: Vec<KeySource>,
 }
 
-/// A set of keys (RFC 7517).
+/// The source of a JSON Web Key Set (RFC 7517).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Jwks {
-    /// To be fetched, and again when a token names a key that is not in it.
+    /// Fetched from a URL, and fetched again when a token names an unknown key.
     Remote {
-        /// An `https` or `http` address.
+        /// An `https` or `http` URL.
         uri: String,
     },
-    /// To be found by what the issuer says of itself: `jwks_uri` of its metadata (RFC 8414).
+    /// Discovered through the `jwks_uri` of the issuer's metadata (RFC 8414).
     Discovered {
-        /// Where these may be, in this order.
+        /// The metadata URLs to try, in order.
         metadata: Vec<String>,
     },
-    /// The set itself, as JSON with a list of `keys`.
+    /// The key set itself, as JSON with a `keys` list.
     Local(String),
 }
 
-/// A claim that goes into a header.
+/// Copies a claim to a request header.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClaimHeader {
-    /// The header.
+    /// The header to set.
     pub header: HeaderName,
-    /// The way to the claim, one name a level.
+    /// The path to the claim, with one name for each nesting level.
     pub claim: Vec<String>,
 }
 
-/// All issuers, in the order of the policies.
+/// All issuers, in policy order.
 #[derive(Debug, Default)]
 pub struct IssuerTable {
     all: Vec<Arc<Issuer>>,
@@ -122,12 +122,12 @@ impl IssuerTable {
         Self { all, by_issuer }
     }
 
-    /// Whoever may have issued a token with this `iss`.
+    /// Returns the issuers that are configured with this `iss` value.
     pub fn of(&self, issuer: &str) -> &[Arc<Issuer>] {
         self.by_issuer.get(issuer).map_or(&[], Vec::as_slice)
     }
 
-    /// Everyone: for fetching their key sets.
+    /// Returns all issuers, for example to fetch their key sets.
     pub fn all(&self) -> &[Arc<Issuer>] {
         &self.all
     }

@@ -1,36 +1,36 @@
-//! What a caller may call.
+//! The models, routes and Gateways that a consumer or key may use.
 
 use tollgate_ratelimit::cover::matches;
 
 use crate::snapshot::Rule;
 
-/// Patterns, one of which has to fit; what has none is not limited.
+/// Lists of allowed patterns. A name must match one pattern of its list. An empty list allows everything.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Allowed {
     pub(crate) models: Vec<String>,
-    /// `namespace/name`.
+    /// Patterns for `namespace/name`.
     pub(crate) routes: Vec<String>,
     pub(crate) gateways: Vec<String>,
 }
 
-/// What somebody may not call.
+/// The part of a request that an allowlist forbids.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Barred {
-    /// This model.
+    /// The model is not allowed.
     Model,
-    /// By this route.
+    /// The route is not allowed.
     Route,
-    /// At this Gateway.
+    /// The Gateway is not allowed.
     Gateway,
 }
 
 impl Allowed {
-    /// Whether a model may be asked for. The empty one stands for requests that name none.
+    /// Whether `model` is allowed. Pass an empty string for a request that names no model.
     pub fn model(&self, model: &str) -> bool {
         fits(&self.models, model)
     }
 
-    /// Whether a model may be asked for by a rule.
+    /// Checks the rule's Gateway and route, and `model`.
     pub fn call(&self, rule: &Rule, model: &str) -> Result<(), Barred> {
         let place = |patterns: &[String], name| patterns.is_empty() || fits(patterns, &String::from(name));
         if !place(&self.gateways, &rule.gateway) {

@@ -1,5 +1,5 @@
-//! Budgets by what they cover. Each is found by one of its conditions, the one that tells most apart, so that a lookup
-//! looks at the budgets of this user, that team or that model, and not at those of everybody else.
+//! Finds the budgets that apply to a request. Each budget is indexed by its most selective condition, so a lookup
+//! checks only the budgets of the request's user, team or model instead of all budgets.
 
 use std::collections::HashMap;
 
@@ -15,48 +15,50 @@ use super::facts::{AddressText, Names, RequestFacts, for_core};
 use super::patterns::PatternIndex;
 use crate::snapshot::{Cost, ResourceName};
 
-/// A budget, and what the gateway needs to keep it.
+/// A budget with the settings that the gateway needs to enforce it.
 #[derive(Clone, Debug)]
 pub struct KeptBudget {
-    /// The kind and name of its resource: `Budget default/acme-monthly`.
+    /// The kind and name of the source resource, such as `Budget default/acme-monthly`.
     pub resource: String,
-    /// As the core keeps it, but for a calendar's boundaries: see [`KeptBudget::definition`]. Its name is unique and
-    /// stays what it is while the resource does.
+    /// The budget in the rate limiter's form, without calendar boundaries: see `definition`. Its name is unique, and
+    /// stable as long as the resource is unchanged.
     pub budget: Budget,
-    /// How a request is counted where the unit is an expression; its key is the unit's source.
+    /// Calculates a request's amount if the unit is an expression. Its key is the expression's source text.
     pub expression: Option<Cost>,
-    /// Budgets of one number are alternatives: a request that several of them cover needs one that can hold all of it.
-    /// It is taken from each that can; those that can't are left out of the hold. None: it is needed in any case.
+    /// Budgets with the same group number are alternatives: a request needs only one of them to cover its full
+    /// reservation. It is charged to each one that can, and the others are skipped. If `None`, this budget is always
+    /// required.
     pub alternatives: Option<u32>,
-    /// Depends on which backend is asked: to be looked up again when another one is tried.
+    /// Whether the budget depends on the backend, and must be looked up again on failover.
     pub by_backend: bool,
     pub(crate) conditions: Vec<Condition>,
-    /// The rules (by index) that it is for, in order; all when absent.
+    /// The sorted indexes of the rules that the budget applies to. If `None`, it applies to all rules.
     pub(crate) rules: Option<Box<[usize]>>,
     pub(crate) lacking: Lacking,
-    /// What a request holds of it while it runs.
+    /// How much an in-flight request reserves.
     pub holding: Holding,
-    /// What of each bucket is for one region alone.
+    /// The part of each bucket that only one region may spend.
     pub reserved: Reserved,
 }
 
-/// What a request holds of a budget while it runs, and what that becomes.
+/// How much of a budget an in-flight request reserves, and how the reservation is settled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Holding {
-    /// The most that it may take; what it did take is spent.
+    /// Reserves the request's max cost, and settles to the actual usage.
     Most,
-    /// One unit, so that it passes as long as anything is left; what it did take is spent, as far as there is as much.
+    /// Reserves one unit, so that the request is admitted while any balance remains. The actual usage is charged up to
+    /// the remaining balance.
     Least,
-    /// One, which comes back when it ends: the budget bounds how many run at once.
+    /// Reserves one unit and releases it when the request ends. The budget is a concurrency limit.
     Returned,
 }
 
-/// What a request is that lacks a value which the budget is divided by.
+/// How a request is treated if it has no value for one of the budget's `per` dimensions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Lacking {
-    /// In a bucket with all others that lack it: leaving a header out opens no way around a budget.
+    /// All such requests share one bucket, so that omitting a header does not bypass the budget.
     Together,
-    /// Not covered, as Envoy's distinct descriptors have it.
+    /// The budget does not apply, as with Envoy's distinct descriptors.
     Uncovered,
 }
 
@@ -64,12 +66,12 @@ pub(crate) enum Lacking {
 #[derive(Debug, Default)]
 pub struct BudgetTable {
     all: Vec<KeptBudget>,
-    /// Those that say no and can't be kept: nobody knows how much they leave to whom they cover.
+    /// Invalid budgets that would refuse requests. The balance for the requests that they match is unknown.
     unread: Vec<KeptBudget>,
     by_value: Vec<(Dimension, PatternIndex<Found>)>,
     by_rule: HashMap<usize, Vec<u32>>,
     everybody: Vec<u32>,
-    /// `namespace/name` of each rule's route, by the rule's index.
+    /// The `namespace/name` of each rule's route, by rule index.
     routes: Vec<String>,
     backends: HashMap<ResourceName, String>,
     looks_at_requests: bool,
@@ -78,7 +80,7 @@ pub struct BudgetTable {
     pub(crate) looked_at: std::sync::atomic::AtomicUsize,
 }
 
-/// A budget, by one pattern of one of its matchers.
+/// An index entry: one pattern of one matcher of a budget.
 #[derive(Clone, Copy, Debug)]
 struct Found {
     budget: u32,
@@ -86,7 +88,7 @@ struct Found {
     pattern: u32,
 }
 
-/// Collects budgets.
+/// Builds a [`BudgetTable`].
 #[derive(Debug, Default)]
 pub(crate) struct BudgetBuilder {
     all: Vec<KeptBudget>,
@@ -95,10 +97,10 @@ pub(crate) struct BudgetBuilder {
 }
 
 impl BudgetTable {
-    /// Visits every budget that covers the request, each with the key of the bucket that it falls into. A key that is too
-    /// long is to be refused: shortening it could make one bucket out of two people's.
+    /// Calls `visit` with each budget that applies to the request, and with the request's bucket key. If a key is too
+    /// long, refuse the request: truncating the key could merge the buckets of two clients.
     ///
-    /// Nothing is allocated once `buffer` has grown.
+    /// Does not allocate once `buffer` is large enough.
     pub fn for_request(
         &self,
         request: &RequestFacts<'_>,
@@ -131,7 +133,7 @@ impl BudgetTable {
         }
     }
 
-    /// The resource of a budget that covers the request and can't be kept.
+    /// Returns the resource name of an invalid budget that applies to the request.
     pub fn unread(&self, request: &RequestFacts<'_>) -> Option<&str> {
         if self.unread.is_empty() {
             return None;
@@ -142,19 +144,18 @@ impl BudgetTable {
         self.unread.iter().find(|budget| budget.covers(request, &facts)).map(|budget| &*budget.resource)
     }
 
-    /// Whether some budget looks at more of a request than its consumer, key, model, rule and candidate: at its headers,
-    /// where it came from, or how it is addressed. Without one, what covers a request covers the next one that has all of
-    /// these in common.
+    /// Whether any budget depends on a request's headers, source address, method or path. If none does, requests with
+    /// the same consumer, key, model, rule and candidate match the same budgets.
     pub fn looks_at_requests(&self) -> bool {
         self.looks_at_requests
     }
 
-    /// Whether some budget tells end users apart: without one, nobody has to know whom a consumer names.
+    /// Whether any budget depends on the end user. If none does, the end user need not be read from the request.
     pub fn looks_at_end_users(&self) -> bool {
         self.looks_at_end_users
     }
 
-    /// Every budget, by the order of the resources: for telling the ledger.
+    /// Returns all budgets in resource order, for registering them with the ledger.
     pub fn all(&self) -> &[KeptBudget] {
         &self.all
     }
@@ -169,8 +170,8 @@ impl BudgetTable {
 }
 
 impl KeptBudget {
-    /// The budget with the boundaries of its calendar's windows, from the one that `at` lies in. Who proposes it asks; so
-    /// does who extends it. Err: no such time zone, which `compile` has told already.
+    /// Returns the budget with its calendar window boundaries, starting at the window that contains `at`. Used to
+    /// propose or extend a budget. Fails for an unknown time zone, which `compile` has already reported.
     pub fn definition(&self, at: Timestamp, boundaries: usize) -> Result<Budget, window::UnknownZone> {
         let mut budget = self.budget.clone();
         if let Window::Fixed(Fixed { every, zone, boundaries: known }) = &mut budget.window {
@@ -179,12 +180,12 @@ impl KeptBudget {
         Ok(budget)
     }
 
-    /// The dimensions of all that it is matched and divided by.
+    /// Returns all dimensions that the budget matches on or is split by.
     fn looked_at(&self) -> impl Iterator<Item = &Dimension> {
         self.budget.covers.matchers.iter().map(|matcher| &matcher.dimension).chain(&self.budget.per)
     }
 
-    /// An end user is a part of who calls.
+    /// The end user counts as part of the client's identity, not as a request attribute.
     fn looks_at_requests(&self) -> bool {
         self.conditions.iter().any(Condition::looks_at_requests)
             || self.looked_at().any(|dimension| match dimension {
@@ -208,7 +209,7 @@ impl KeptBudget {
             && self.conditions.iter().all(|condition| condition.holds(request))
     }
 
-    /// The bucket; None where the request is none of its own.
+    /// Returns the request's bucket key, or `None` if the budget does not apply because a dimension is missing.
     fn key<'b>(&self, facts: &Facts<'_>, buffer: &'b mut String) -> Option<Result<&'b str, KeyTooLong>> {
         match self.lacking {
             Lacking::Uncovered => Key::write(&self.budget.per, facts, buffer).transpose(),
@@ -234,13 +235,14 @@ impl KeptBudget {
         }
     }
 
-    /// A budget that several of its patterns find is looked at once.
+    /// Whether this is the first of the matcher's patterns that matches `value`, so that the budget is visited only
+    /// once.
     fn is_first(&self, found: Found, value: &str) -> bool {
         let patterns = &self.budget.covers.matchers[found.matcher as usize].patterns;
         !patterns[..found.pattern as usize].iter().any(|earlier| cover::matches(earlier, value))
     }
 
-    /// The matcher that tells most apart.
+    /// Returns the index of the most selective matcher.
     fn anchor(&self) -> Option<usize> {
         let matchers = self.budget.covers.matchers.iter().enumerate();
         let rank = |dimension: &Dimension| match dimension {
@@ -267,18 +269,18 @@ impl BudgetBuilder {
         self.all.push(budget);
     }
 
-    /// Takes one that can't be kept.
+    /// Adds an invalid budget.
     pub(crate) fn add_unread(&mut self, budget: Option<KeptBudget>) {
         self.unread.extend(budget);
     }
 
-    /// A number for budgets that are alternatives of each other.
+    /// Allocates a group number for budgets that are alternatives.
     pub(crate) fn next_alternatives(&mut self) -> u32 {
         self.alternatives += 1;
         self.alternatives
     }
 
-    /// Indexes everything. `routes`: by rule; `backends`: those that rules call.
+    /// Builds the index. `routes` has each rule's route, by rule index. `backends` are the backends of all rules.
     pub(crate) fn build<'n>(
         self,
         routes: impl Iterator<Item = &'n ResourceName>,
@@ -319,7 +321,7 @@ impl BudgetTable {
             self.by_value.push((matcher.dimension.clone(), PatternIndex::default()));
             self.by_value.len() - 1
         });
-        let matcher_number = u32::try_from(at).expect("a checked cover has few matchers");
+        let matcher_number = u32::try_from(at).expect("a validated budget has few matchers");
         for (pattern_number, pattern) in (0..).zip(&matcher.patterns) {
             let found = Found { budget: number, matcher: matcher_number, pattern: pattern_number };
             self.by_value[place].1.insert(pattern, found);

@@ -1,5 +1,5 @@
-//! Conditions of Envoy Gateway's client selectors that the core's covers do not have: regular expressions, inversion,
-//! methods, paths, networks.
+//! The conditions of Envoy Gateway's client selectors that the rate limiter's own matchers lack: regular expressions,
+//! inversion, methods, paths and networks.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -10,35 +10,35 @@ use regex::Regex;
 use super::RequestFacts;
 use crate::snapshot::HeaderMatch;
 
-/// One condition.
+/// A condition on a request.
 #[derive(Clone, Debug)]
 pub(crate) enum Condition {
-    /// A header, or what it must not be.
+    /// A header match, optionally inverted.
     Header {
         matched: HeaderMatch,
         inverted: bool,
     },
-    /// One of several methods, each perhaps inverted.
+    /// Matches if any entry does. The flag inverts an entry.
     Methods(Vec<(Method, bool)>),
     Path {
         matched: PathMatch,
         inverted: bool,
     },
     Source(Network),
-    /// The model that the upstream is asked for.
+    /// The model name that is sent to the upstream.
     UpstreamModel(String),
 }
 
-/// What a path must be.
+/// A condition on the path.
 #[derive(Clone, Debug)]
 pub(crate) enum PathMatch {
     Exact(String),
-    /// Whole segments, as Gateway API matches prefixes.
+    /// Matches complete segments, as in Gateway API.
     Prefix(String),
     Pattern(Regex),
 }
 
-/// Addresses that begin alike.
+/// An IP address range in CIDR notation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Network {
     address: IpAddr,
@@ -46,7 +46,7 @@ pub(crate) struct Network {
 }
 
 impl Condition {
-    /// Whether it looks at more than the model and the candidate.
+    /// Whether the condition depends on more than the model and the candidate.
     pub(super) fn looks_at_requests(&self) -> bool {
         match self {
             Self::Header { .. } | Self::Methods(_) | Self::Path { .. } | Self::Source(_) => true,
@@ -81,7 +81,7 @@ impl PathMatch {
 }
 
 impl Network {
-    /// Reads `10.0.0.0/8`, or an address alone.
+    /// Parses `10.0.0.0/8` or a single address.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let (address, bits) =
             text.split_once('/').map_or((text, None), |(address, bits)| (address, Some(bits)));
@@ -112,7 +112,7 @@ impl fmt::Display for Condition {
             }
             Self::Path { matched, inverted } => write!(f, "{}path {matched}", not(inverted)),
             Self::Source(Network { address, bits }) => write!(f, "from {address}/{bits}"),
-            Self::UpstreamModel(model) => write!(f, "asked as {model}"),
+            Self::UpstreamModel(model) => write!(f, "upstream model {model}"),
         }
     }
 }

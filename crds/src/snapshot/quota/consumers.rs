@@ -1,7 +1,6 @@
-//! Consumers by what they present: the SHA-256 of a key, or issuer and subject of a verified token.
+//! Finds consumers by credential: the SHA-256 hash of an API key, or the issuer and subject of a verified token.
 //!
-//! Keys are never kept, only their hashes. Two hashes are compared in the same time wherever they differ: how far a guess
-//! got can't be measured.
+//! Only hashes of keys are stored. They are compared in constant time, so timing does not reveal how close a guess was.
 
 use std::collections::{BTreeMap, HashMap};
 use std::hash::{Hash, Hasher};
@@ -12,48 +11,48 @@ use ring::digest::{SHA256, digest};
 use super::Allowed;
 use crate::snapshot::ResourceName;
 
-/// A caller, as budgets and the ledger know it.
+/// An authenticated client, as identified in budgets and the ledger.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Consumer {
     /// The resource's name.
     pub name: ResourceName,
-    /// The same as one text, `namespace/name`: what the ledger books by.
+    /// The name as `namespace/name`, under which the ledger records usage.
     pub full_name: String,
-    /// The organisation that it belongs to.
+    /// The consumer's organization.
     pub organization: Option<String>,
-    /// The team that it belongs to.
+    /// The consumer's team.
     pub team: Option<String>,
-    /// The user that it is.
+    /// The user that the consumer represents.
     pub user: Option<String>,
-    /// What else budgets may tell it by.
+    /// Additional attributes that budgets can match or be split by.
     pub labels: BTreeMap<String, String>,
-    /// It may say for whom it calls.
+    /// Whether the consumer may name an end user in its requests.
     pub trusted_for_end_users: bool,
-    /// What it may call.
+    /// The models, routes and Gateways that the consumer may use.
     pub allowed: Allowed,
-    /// For whom it calls now. None: for itself.
+    /// The end user of the current request. If `None`, the consumer acts for itself.
     pub end_user: Option<String>,
 }
 
-/// Whose key was presented.
+/// A registered API key and its owner.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Holder {
-    /// The consumer.
+    /// The consumer that owns the key.
     pub consumer: Arc<Consumer>,
-    /// The key, as `namespace/consumer/key`: names of keys alone differ only within one consumer.
+    /// The key's name as `namespace/consumer/key`. Key names are unique only within a consumer.
     pub key: Arc<str>,
-    /// The first second (since 1970) at which the key is refused.
+    /// The Unix time in seconds from which the key is refused.
     pub not_after_s: Option<u64>,
-    /// What the key is for, of what its consumer may call. None: all of it.
+    /// Restrictions for this key, in addition to those of the consumer.
     pub allowed: Option<Arc<Allowed>>,
 }
 
-/// Why a key identifies nobody.
+/// The reason why an API key is rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KeyRefused {
-    /// No consumer has it.
+    /// No consumer has this key.
     Unknown,
-    /// It was valid once.
+    /// The key has expired.
     Expired {
         /// The key, as `namespace/consumer/key`.
         key: String,
@@ -66,26 +65,26 @@ pub struct ConsumerTable {
     by_key: HashMap<Digest, Holder>,
     by_subject: HashMap<String, HashMap<String, Arc<Consumer>>>,
     all: Vec<Arc<Consumer>>,
-    /// A Consumer was written that can't be used.
+    /// Requires authentication even if `all` is empty, for example because a Consumer is invalid.
     is_closed: bool,
 }
 
-/// The SHA-256 of a key.
+/// The SHA-256 hash of an API key.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Digest([u8; 32]);
 
-/// Who has what another one asks for.
+/// The error for a key or subject that already has an owner.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Taken {
     pub(crate) by: String,
 }
 
-/// Collects consumers.
+/// Builds a [`ConsumerTable`].
 #[derive(Debug, Default)]
 pub(crate) struct ConsumerBuilder(ConsumerTable);
 
 impl ConsumerTable {
-    /// Whose key this is, at `now_s` seconds since 1970.
+    /// Looks up an API key and checks its expiry against the Unix time `now_s`.
     pub fn find(&self, presented: &[u8], now_s: u64) -> Result<&Holder, KeyRefused> {
         let holder = self.by_key.get(&Digest::of(presented)).ok_or(KeyRefused::Unknown)?;
         match holder.not_after_s {
@@ -96,17 +95,17 @@ impl ConsumerTable {
         }
     }
 
-    /// Whose subject this is. The token was verified by the caller.
+    /// Looks up the consumer for a token's issuer and subject. The caller must have verified the token.
     pub fn by_subject(&self, issuer: &str, subject: &str) -> Option<&Arc<Consumer>> {
         self.by_subject.get(issuer)?.get(subject)
     }
 
-    /// Every consumer, in the order of the resources.
+    /// Returns all consumers in resource order.
     pub fn all(&self) -> &[Arc<Consumer>] {
         &self.all
     }
 
-    /// Every key, in no order.
+    /// Returns all keys in arbitrary order.
     pub fn keys(&self) -> impl Iterator<Item = &Holder> {
         self.by_key.values()
     }
@@ -115,39 +114,36 @@ impl ConsumerTable {
         self.by_key.values().filter(|holder| holder.consumer.name == consumer.name).count()
     }
 
-    /// Nobody is asked to prove anything: no Consumer was written, not even one with a mistake. A mistake in what says who
-    /// may call never lets everybody in.
+    /// Whether anonymous requests are allowed, which is the case only if no Consumer is defined. An invalid Consumer
+    /// counts as defined, so that a configuration error never disables authentication.
     pub fn is_open(&self) -> bool {
         self.all.is_empty() && !self.is_closed
     }
 
-    /// Callers need a key from now on, whoever is known.
+    /// Requires authentication, even if there are no consumers.
     pub fn close(&mut self) {
         self.is_closed = true;
     }
 }
 
 impl Digest {
-    /// Of a key as it is presented.
+    /// Hashes an API key.
     pub(crate) fn of(key: &[u8]) -> Self {
         let mut bytes = [0; 32];
         bytes.copy_from_slice(digest(&SHA256, key).as_ref());
         Self(bytes)
     }
 
-    /// Of `sha256:` and 64 hexadecimal digits.
+    /// Parses `sha256:` followed by 64 hex digits.
     pub(crate) fn parse(text: &str) -> Option<Self> {
-        let digits = text.strip_prefix("sha256:").filter(|digits| digits.len() == 64)?;
         let mut bytes = [0; 32];
-        for (at, byte) in bytes.iter_mut().enumerate() {
-            *byte = u8::from_str_radix(digits.get(2 * at..2 * at + 2)?, 16).ok()?;
-        }
+        hex::decode_to_slice(text.strip_prefix("sha256:")?, &mut bytes).ok()?;
         Some(Self(bytes))
     }
 }
 
 impl PartialEq for Digest {
-    /// Takes the same time wherever they differ.
+    /// Compares in constant time.
     fn eq(&self, other: &Self) -> bool {
         self.0.iter().zip(&other.0).fold(0, |differing, (a, b)| differing | (a ^ b)) == 0
     }
@@ -162,17 +158,17 @@ impl Hash for Digest {
 }
 
 impl ConsumerBuilder {
-    /// Somebody is to be known who is not.
+    /// Requires authentication, because a Consumer is defined but invalid.
     pub(crate) fn close(&mut self) {
         self.0.close();
     }
 
-    /// Takes a consumer; what it presents follows.
+    /// Adds a consumer. Its credentials are added separately.
     pub(crate) fn add(&mut self, consumer: &Arc<Consumer>) {
         self.0.all.push(Arc::clone(consumer));
     }
 
-    /// Takes a key. The first who has it keeps it.
+    /// Adds an API key. If the key is already registered, the first owner keeps it.
     pub(crate) fn add_key(&mut self, digest: Digest, holder: Holder) -> Result<(), Taken> {
         if let Some(other) = self.0.by_key.get(&digest) {
             return Err(Taken { by: other.key.to_string() });
@@ -181,7 +177,7 @@ impl ConsumerBuilder {
         Ok(())
     }
 
-    /// Takes a subject. The first who has it keeps it.
+    /// Adds a token subject. If the subject is already registered, the first owner keeps it.
     pub(crate) fn add_subject(
         &mut self,
         (issuer, subject): (&str, &str),

@@ -1,27 +1,27 @@
-//! Which pages of other sites may call, and what browsers are told of that (Fetch, CORS protocol).
+//! Cross-origin resource sharing settings (Fetch standard, CORS protocol).
 
 use http::HeaderValue;
 use tollgate_ratelimit::cover::matches;
 
-/// The texts are as browsers are told them; what is absent they are not told.
+/// The allowed origins and the values of the CORS response headers. A header whose value is `None` is not sent.
 #[derive(Clone, Debug, Default)]
 pub struct Cors {
-    /// Patterns of origins.
+    /// Patterns for the allowed origins.
     pub(crate) origins: Vec<String>,
-    /// Methods that they may use.
+    /// The allowed methods.
     pub methods: Option<HeaderValue>,
-    /// Headers that they may send.
+    /// The allowed request headers.
     pub headers: Option<HeaderValue>,
-    /// Headers of answers that they may read.
+    /// The response headers that scripts may read.
     pub exposed: Option<HeaderValue>,
-    /// For how many seconds browsers may remember it.
+    /// How long browsers may cache a preflight response, in seconds.
     pub max_age: Option<HeaderValue>,
-    /// Whether they may send cookies and logins.
+    /// Whether requests may include credentials, such as cookies.
     pub credentials: bool,
 }
 
 impl Cors {
-    /// Whether pages of an origin may call.
+    /// Whether `origin` is allowed.
     pub fn allows(&self, origin: &str) -> bool {
         self.origins.iter().any(|pattern| matches(pattern, origin))
     }

@@ -1,4 +1,4 @@
-//! Consumers, budgets and prices as text, for golden tests and for people. Shows neither keys nor their hashes.
+//! Formats consumers, budgets and prices as text, for golden tests and for inspection. Omits API keys and their hashes.
 
 use std::fmt::{self, Display};
 
@@ -67,8 +67,8 @@ fn write_issuer(f: &mut fmt::Formatter<'_>, one: &Issuer) -> fmt::Result {
     write!(f, "issuer {name}: {} for {audiences:?}", issuer.as_deref().unwrap_or("any"))?;
     match jwks {
         Jwks::Remote { uri } => write!(f, ", keys at {uri}")?,
-        Jwks::Discovered { metadata } => write!(f, ", keys as {} says", metadata.join(" or "))?,
-        Jwks::Local(_) => f.write_str(", own keys")?,
+        Jwks::Discovered { metadata } => write!(f, ", keys discovered at {}", metadata.join(" or "))?,
+        Jwks::Local(_) => f.write_str(", local keys")?,
     }
     for claim in claims {
         write!(f, ", {} to {}", claim.claim.join("."), claim.header)?;
@@ -81,22 +81,22 @@ impl Display for Access {
         let Self { policy, jwt, api_keys, cors } = self;
         write!(f, "by {policy}:")?;
         if let Some(cors) = cors {
-            write!(f, " pages of {}", cors.origins.join(" "))?;
+            write!(f, " CORS origins {}", cors.origins.join(" "))?;
         }
         if let Some(JwtAccess { issuers, optional }) = jwt {
             let names: Vec<&str> = issuers.iter().map(|issuer| issuer.name.as_str()).collect();
-            write!(f, " a token of {}", names.join(" or "))?;
+            write!(f, " JWT from {}", names.join(" or "))?;
             if *optional {
-                f.write_str(" if any")?;
+                f.write_str(" (optional)")?;
             }
         }
         if let Some(ApiKeyAccess { clients, sources, client_header, sanitize }) = api_keys {
-            write!(f, " a key of {} clients from {sources:?}", clients.all().len())?;
+            write!(f, " API keys of {} clients from {sources:?}", clients.all().len())?;
             if let Some(header) = client_header {
-                write!(f, ", client to {header}")?;
+                write!(f, ", client ID in {header}")?;
             }
             if *sanitize {
-                f.write_str(", taken off")?;
+                f.write_str(", removed before forwarding")?;
             }
         }
         Ok(())
@@ -111,19 +111,19 @@ impl Display for KeptBudget {
         match &budget.window {
             Window::Fixed(Fixed { every, zone, .. }) => write!(f, "each {every:?} in {zone}")?,
             Window::Rolling(Rolling { period_ms, burst }) => {
-                write!(f, "over {period_ms} ms, {} at once", amount(*burst))?;
+                write!(f, "over {period_ms} ms, burst {}", amount(*burst))?;
             }
-            Window::Lifetime => f.write_str("for ever")?,
+            Window::Lifetime => f.write_str("lifetime")?,
         }
         for dimension in &budget.per {
             write!(f, ", per {dimension}")?;
         }
         if !budget.per.is_empty() && self.lacking == Lacking::Uncovered {
-            f.write_str(" where there is one")?;
+            f.write_str(" if present")?;
         }
         match budget.enforcement {
             Enforcement::Strict => f.write_str(", strict")?,
-            Enforcement::Bounded { per_node } => write!(f, ", bounded by {} a node", amount(per_node))?,
+            Enforcement::Bounded { per_node } => write!(f, ", bounded by {} per node", amount(per_node))?,
             Enforcement::Shadow => f.write_str(", shadow")?,
         }
         match budget.on_exhausted {
@@ -199,7 +199,7 @@ impl Display for PriceRow {
     }
 }
 
-/// A factor as people write it.
+/// Formats a factor as a decimal number.
 fn factor_text(factor: Factor) -> String {
     format_usd(factor).replace(" USD", "")
 }
@@ -208,11 +208,11 @@ fn write_prices(f: &mut fmt::Formatter<'_>, prices: &Prices) -> fmt::Result {
     let Prices { rates, request, searches: SearchPrices { web, files }, tiers } = prices;
     write_rates(f, rates)?;
     if *request > 0 {
-        write!(f, ", {} a request", format_usd(*request))?;
+        write!(f, ", {} per request", format_usd(*request))?;
     }
     for (price, name) in [(web, "web"), (files, "file")] {
         if *price > 0 {
-            write!(f, ", {} a thousand {name} searches", format_usd(*price))?;
+            write!(f, ", {} per thousand {name} searches", format_usd(*price))?;
         }
     }
     for tier in tiers {
@@ -235,12 +235,12 @@ fn write_rates(f: &mut fmt::Formatter<'_>, rates: &Rates) -> fmt::Result {
     write!(f, ": {} in, {} out", format_usd(input), format_usd(output))?;
     let others = [
         ("cached", cached_input),
-        ("written", cache_creation_input),
-        ("written for an hour", hour_cache_input),
+        ("cache write", cache_creation_input),
+        ("1h cache write", hour_cache_input),
         ("reasoning", reasoning),
-        ("sound in", audio.input),
-        ("cached sound", audio.cached_input),
-        ("sound out", audio.output),
+        ("audio in", audio.input),
+        ("cached audio", audio.cached_input),
+        ("audio out", audio.output),
         ("images in", images.input),
         ("cached images", images.cached_input),
         ("images out", images.output),

@@ -1,4 +1,4 @@
-//! What is known of a request once its rule and candidate are chosen: the side of a match that the gateway brings.
+//! The request attributes that budgets match on. They are known once the rule and candidate are selected.
 
 use std::borrow::Cow;
 use std::fmt::Write as _;
@@ -11,42 +11,42 @@ use tollgate_ratelimit::cover::Facts;
 use super::Consumer;
 use crate::snapshot::{Candidate, MODEL_HEADER, Rule};
 
-/// Letters of the longest address, with room for a mapped IPv4 one.
+/// The max length of a formatted IP address, including an IPv4-mapped one.
 const ADDRESS_BYTES: usize = 48;
 
-/// What budgets look at. All of it was verified: the consumer by identify, the model by accept.
+/// The request attributes that budgets match on. The consumer is authenticated and the model is validated.
 #[derive(Clone, Copy, Debug)]
 pub struct RequestFacts<'a> {
-    /// Who calls; None for callers who proved nothing.
+    /// The authenticated consumer. `None` for an anonymous client.
     pub consumer: Option<&'a Arc<Consumer>>,
-    /// The key that they presented, as [`Holder`](super::Holder) has it.
+    /// The name of the client's API key, as in `KeyRecord`.
     pub api_key: Option<&'a str>,
-    /// The model that the client asked for.
+    /// The model that the client requested.
     pub model: &'a str,
-    /// The rule that answers, of the same snapshot.
+    /// The matching rule, from the same snapshot as the budgets.
     pub rule: &'a Rule,
-    /// The backend that is asked, and how.
+    /// The selected backend.
     pub candidate: &'a Candidate,
-    /// The request's headers, with what claims put there.
+    /// The request headers, including those set from token claims.
     pub headers: &'a HeaderMap,
     /// The request's method.
     pub method: &'a Method,
     /// The request's path, without its query.
     pub path: &'a str,
-    /// The address that it came from.
+    /// The client's IP address.
     pub source: Option<IpAddr>,
 }
 
 impl<'a> RequestFacts<'a> {
-    /// The model that the upstream is asked for.
+    /// Returns the model name that is sent to the upstream.
     pub fn upstream_model(&self) -> Cow<'a, str> {
         self.candidate.model(self.model)
     }
 
-    /// The value of a header that is text; the first where there are several.
+    /// Returns the first value of a header, if it is valid text.
     pub(super) fn header(&self, name: &str) -> Option<&'a str> {
         if name == MODEL_HEADER {
-            // Never what the client sent under this name.
+            // Ignore any header of this name that the client sent.
             return Some(self.model);
         }
         self.headers.get(name)?.to_str().ok()
@@ -57,7 +57,7 @@ impl<'a> RequestFacts<'a> {
     }
 }
 
-/// The texts that a match needs and a request does not carry as such.
+/// Formatted values that matching needs and that the request does not store as strings.
 #[derive(Clone, Copy)]
 pub(super) struct Names<'a> {
     pub(super) route: &'a str,
@@ -65,7 +65,7 @@ pub(super) struct Names<'a> {
     pub(super) source: Option<&'a str>,
 }
 
-/// The same for the core.
+/// Converts the request attributes to the rate limiter's `RequestAttributes`.
 pub(super) fn for_core<'f>(
     request: &'f RequestFacts<'f>,
     names: Names<'f>,
@@ -88,10 +88,10 @@ pub(super) fn for_core<'f>(
     }
 }
 
-/// Finds the value of a name.
+/// Looks up a label or header value by name.
 pub(super) type Lookup<'f> = dyn Fn(&str) -> Option<&'f str> + Sync + 'f;
 
-/// The text of an address, made without an allocation.
+/// An IP address formatted without allocation.
 pub(super) struct AddressText {
     bytes: [u8; ADDRESS_BYTES],
     length: usize,
@@ -101,7 +101,7 @@ impl AddressText {
     pub(super) fn new(address: Option<IpAddr>) -> Self {
         let mut text = Self { bytes: [0; ADDRESS_BYTES], length: 0 };
         if let Some(address) = address {
-            // An IPv4 address is one, however the socket shows it: nobody gets a second bucket.
+            // Convert IPv4-mapped addresses to IPv4, so that a client cannot get a second bucket.
             write!(text, "{}", address.to_canonical()).expect("the longest address fits");
         }
         text

@@ -1,12 +1,12 @@
-//! Who calls, what may be spent, and what it costs: the part of a snapshot that identify and admit read.
+//! Consumers, token issuers, budgets and prices: the part of a snapshot used for authentication and admission.
 //!
 //! ```text
 //! key or token ─ consumers, issuers ─▶ Consumer ┐
-//! rule, candidate, headers, address ────────────┴─ budgets ─▶ each budget that covers it, and the bucket's key
-//! backend, model, day ─ prices ─▶ what a budget of cost holds and is charged
+//! rule, candidate, headers, address ────────────┴─ budgets ─▶ each matching budget and its bucket key
+//! backend, model, day ─ prices ─▶ the amount that a cost budget reserves and charges
 //! ```
 //!
-//! All of it is indexed: neither 10,000 consumers nor 10,000 budgets are walked for a request.
+//! All tables are indexed, so a request scans neither all consumers nor all budgets, even with 10,000 of each.
 
 mod access;
 mod allowed;
@@ -35,15 +35,15 @@ pub(crate) use consumers::{ConsumerBuilder, Digest, Taken};
 pub(crate) use price::OtherPrice;
 pub(crate) use prices::{PriceFor, PriceRow};
 
-/// See the module's purpose.
+/// The tables for authentication, admission and pricing.
 #[derive(Debug, Default)]
 pub struct Quota {
-    /// Who calls, by what they prove themselves with.
+    /// The consumers, indexed by credential.
     pub consumers: ConsumerTable,
-    /// Who issues tokens.
+    /// The JWT issuers.
     pub issuers: IssuerTable,
-    /// What may be spent.
+    /// The budgets.
     pub budgets: BudgetTable,
-    /// What it costs.
+    /// The model prices.
     pub prices: PriceTable,
 }

@@ -1,18 +1,18 @@
-//! Patterns by the values that they may fit: an exact one by its text, others by what stands before their first star. A
-//! lookup costs one probe for each length of such a beginning, not one for each pattern.
+//! An index of wildcard patterns. Exact patterns are keyed by their text, and the others by the prefix before their
+//! first `*`. A lookup costs one probe for each distinct prefix length, not one for each pattern.
 
 use foldhash::fast::FixedState;
 use tollgate_ratelimit::cover;
 
-/// Its keys are the operator's: what clients look up can't make them collide.
+/// A fixed seed is safe here: the keys come from the configuration, so clients cannot cause collisions.
 type HashMap<K, V> = std::collections::HashMap<K, V, FixedState>;
 
-/// What is found by patterns.
+/// Maps wildcard patterns to items.
 #[derive(Clone, Debug)]
 pub(super) struct PatternIndex<T> {
     exact: HashMap<Box<str>, Vec<T>>,
     by_beginning: HashMap<Box<str>, Vec<(Box<str>, T)>>,
-    /// Of the beginnings, each once, ascending.
+    /// The distinct prefix lengths, in ascending order.
     lengths: Vec<usize>,
 }
 
@@ -34,10 +34,10 @@ impl<T: Copy> PatternIndex<T> {
         }
     }
 
-    /// Everything whose pattern fits.
+    /// Calls `visit` with each item whose pattern matches `value`.
     pub(super) fn fitting(&self, value: &str, mut visit: impl FnMut(T)) {
         self.exact.get(value).into_iter().flatten().for_each(|item| visit(*item));
-        // A length that ends within a letter is no beginning of this value, but longer ones may be.
+        // Skip a length that splits a UTF-8 character. Longer prefixes may still match.
         for beginning in self.lengths.iter().filter_map(|length| value.get(..*length)) {
             for (pattern, item) in self.by_beginning.get(beginning).into_iter().flatten() {
                 if cover::matches(pattern, value) {

@@ -1,33 +1,33 @@
-//! What a model costs, under whatever terms it is served.
+//! The price of a model, for each service tier and location.
 
 use std::borrow::Cow;
 
 use tollgate_api::terms::{Terms, Word};
 use tollgate_ratelimit::price::{Factor, Prices};
 
-/// What a model costs, and by which text.
+/// A model's prices and their version.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Price {
-    /// Names the text that it was read from: the list, the entry, and the start of its content's SHA-256. The same text
-    /// keeps its version.
+    /// Identifies the source entry: the list, the entry, and a prefix of the SHA-256 hash of its content. The version
+    /// changes only when the entry does.
     pub version: String,
-    /// The prices for what is served as usual.
+    /// The standard prices.
     pub prices: Prices,
-    /// What else counts where an answer names one of these terms. Terms that are not here change nothing.
+    /// Overrides for responses that report one of these billing terms. Other terms use the standard prices.
     pub(crate) others: Vec<(Word, OtherPrice)>,
 }
 
-/// What a term of a provider does to a price.
+/// How a provider's billing term, such as a service tier, changes a price.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum OtherPrice {
-    /// Prices of its own.
+    /// Replaces the prices.
     Prices(Box<Prices>),
-    /// So many times what it costs without.
+    /// Multiplies the prices.
     Times(Factor),
 }
 
 impl Price {
-    /// The prices for a request that is served so.
+    /// Returns the prices for a request that is billed under `terms`.
     pub fn under(&self, terms: Terms) -> Cow<'_, Prices> {
         let mut prices = Cow::Borrowed(&self.prices);
         for word in [terms.tier, terms.geo].into_iter().filter(|word| !word.is_empty()) {

@@ -1,4 +1,4 @@
-//! Prices by model, backend and day. The most exact that is in force counts.
+//! Finds prices by model, backend and day. The most specific price in effect applies.
 
 use std::sync::Arc;
 
@@ -12,44 +12,45 @@ use crate::snapshot::{Backend, ResourceName};
 /// All prices.
 #[derive(Debug, Default)]
 pub struct PriceTable {
-    /// The most exact first.
+    /// Sorted with the most specific row first.
     rows: Vec<PriceRow>,
     by_model: PatternIndex<usize>,
-    /// What counts where there is nothing here.
+    /// The table to use if no row matches.
     behind: Option<Arc<PriceTable>>,
 }
 
-/// One price for one pattern of models.
+/// The price for one model pattern.
 #[derive(Clone, Debug)]
 pub(crate) struct PriceRow {
     pub(crate) model: String,
     pub(crate) of: PriceFor,
-    /// Days since 1970-01-01, UTC.
+    /// The first day on which the price applies, in days since 1970-01-01 (UTC).
     pub(crate) from_day: Option<u32>,
-    /// The last day on which it holds.
+    /// The last day on which the price applies.
     pub(crate) until_day: Option<u32>,
     pub(crate) price: Arc<Price>,
 }
 
-/// Whose price it is.
+/// The backends that a price applies to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum PriceFor {
-    /// Patterns of namespace and name.
+    /// Pairs of namespace pattern and name pattern.
     Backends(Vec<(String, String)>),
-    /// Vertex AI, and not the Gemini API, which speaks the same.
+    /// Vertex AI only, excluding the Gemini API, which has the same schema.
     Vertex,
     Providers(Vec<Schema>),
     Any,
 }
 
 impl PriceTable {
-    /// What `model`, as the upstream is asked for it, costs at `backend` on a day (days since 1970-01-01, UTC). None: nobody
-    /// knows, and a budget of cost has to refuse.
+    /// Returns the price of the upstream model name `model` at `backend` on `day` (days since 1970-01-01, UTC). `None`
+    /// means that the price is unknown, and a cost budget must refuse the request.
     pub fn find(&self, backend: &Backend, model: &str, day: u32) -> Option<&Arc<Price>> {
         self.find_here(backend, model, day).or_else(|| self.find_behind(backend, model, day))
     }
 
-    /// The same once an answer has named its model, which a deployment's name does not tell, nor an alias that nobody knows.
+    /// Like `find`, but also tries the model name from the response. A deployment name or an unknown alias does not
+    /// identify the model.
     pub fn find_answered(
         &self,
         backend: &Backend,
@@ -58,7 +59,7 @@ impl PriceTable {
     ) -> Option<&Arc<Price>> {
         let here = |name| self.find_here(backend, name, day);
         let behind = |name| self.find_behind(backend, name, day);
-        // Deployments at Azure may be called like another model.
+        // An Azure deployment may be named after a different model, so prefer the name from the response.
         let [first, second] =
             if backend.schema == Schema::AzureOpenAi { [answered, model] } else { [model, answered] };
         here(model).or_else(|| here(answered)).or_else(|| behind(first)).or_else(|| behind(second))
@@ -81,7 +82,7 @@ impl PriceTable {
         best.map(|at| &self.rows[at].price)
     }
 
-    /// Whether any price, of whatever day, is for the model there.
+    /// Whether the model has a price at `backend` on any day.
     pub(crate) fn knows(&self, backend: &Backend, model: &str) -> bool {
         let behind = self.behind.as_ref();
         let mut known = false;
@@ -89,7 +90,7 @@ impl PriceTable {
         known || behind.is_some_and(|behind| names(backend, model).any(|name| behind.knows(backend, name)))
     }
 
-    /// `behind` counts where `rows` have nothing.
+    /// Builds a table. `fallback` is used if no row matches.
     pub(crate) fn new(mut rows: Vec<PriceRow>, behind: Option<Arc<Self>>) -> Self {
         rows.sort_by_key(PriceRow::exactness);
         let mut by_model = PatternIndex::default();
@@ -99,7 +100,7 @@ impl PriceTable {
         Self { rows, by_model, behind }
     }
 
-    /// Without those behind them.
+    /// Returns the rows, excluding those of the fallback table.
     pub(crate) fn rows(&self) -> &[PriceRow] {
         &self.rows
     }
@@ -110,7 +111,8 @@ impl PriceRow {
         self.from_day.is_none_or(|from| from <= day) && self.until_day.is_none_or(|until| day <= until)
     }
 
-    /// Less is more exact. Of two that are alike the one that began later counts, then the first.
+    /// The sort key, where smaller is more specific. Ties go to the row with the later start date, then to the first
+    /// row.
     fn exactness(&self) -> impl Ord + use<> {
         let of = match &self.of {
             PriceFor::Backends(_) => 0,
@@ -146,8 +148,8 @@ impl PriceFor {
     }
 }
 
-/// What a model is called, the longest name first. At Amazon a profile's resource name ends with the profile, and that is the
-/// model behind a region.
+/// Returns the names to look up for a model, longest first. On AWS, an ARN ends with the inference profile, and the
+/// profile is the model ID with a region prefix.
 fn names<'a>(backend: &Backend, model: &'a str) -> impl Iterator<Item = &'a str> {
     let shorter = match backend.schema {
         Schema::AwsBedrock | Schema::AwsAnthropic | Schema::AwsOpenAi => {
