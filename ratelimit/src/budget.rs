@@ -1,4 +1,5 @@
-//! What a budget is: a promise about one number for the whole cluster. Whom it covers is told in `cover`.
+//! Budget definitions. A budget is a cluster-wide limit on one unit. See `selector` for the requests that it applies
+//! to.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,85 +9,86 @@ use crate::ledger::limits::{MOST_EXPRESSION_BYTES, MOST_NAME_BYTES};
 use crate::unit::{Amount, MOST_AMOUNT, Unit};
 use crate::window::Window;
 
-/// A budget's number in the ledger, handed out once and never used again.
+/// A budget's ID in the ledger. IDs are never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct BudgetId(pub u32);
 
-/// A promise: at most `limit` of `unit` in each `window`, for each key that `per` makes.
+/// Allows at most `limit` of `unit` in each `window`, for each key that `per` produces.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Budget {
-    /// As its resource is named; what refusals, metrics and lists call it.
+    /// The resource name, as shown in refusals, metrics and listings.
     pub name: String,
-    /// Whom it covers.
+    /// The requests that the budget applies to.
     pub covers: Cover,
-    /// What it is divided by: one bucket for each combination of values; none of them means one bucket for all.
+    /// Each combination of values of these dimensions has its own bucket. If empty, all requests share one bucket.
     pub per: Vec<Dimension>,
-    /// What is counted.
+    /// The unit that is counted.
     pub unit: Unit,
-    /// How much of it there is in a window. For rolling windows, how much becomes free in one period.
+    /// The amount allowed per window. For a rolling window, the amount refilled per period.
     pub limit: Amount,
-    /// When it is whole again.
+    /// When the limit resets.
     pub window: Window,
-    /// How exactly it is kept.
+    /// How strictly the limit is enforced.
     pub enforcement: Enforcement,
-    /// What becomes of a request that it can't cover.
+    /// What happens to a request that the budget cannot pay for.
     pub on_exhausted: OnExhausted,
 }
 
-/// How exactly a budget is kept.
+/// How strictly a budget is enforced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Enforcement {
     /// Never exceeded, under any fault.
     Strict,
-    /// May be exceeded by at most this much a run of a node and bucket, so that a first request need not wait for a lease.
+    /// May be exceeded by at most `per_node` per node process and bucket, so that the first request need not wait for a
+    /// lease.
     ///
-    /// It is an allowance of the process, which does not know what an earlier one has lent: with `n` nodes that restart `r`
-    /// times in a window, the window's spend is at most `limit + (n + r) * per_node`. What passed the limit is a debt of the
-    /// next window.
+    /// The allowance belongs to the process, which does not know what an earlier process spent. With `n` nodes and `r`
+    /// restarts in a window, the window's spend is at most `limit + (n + r) * per_node`. Spend above the limit is a
+    /// debt that the next window pays.
     Bounded {
-        /// The most that one run of a node may have spent of a bucket and window without a lease, and without the budget
-        /// having been able to pay for it since.
+        /// The maximum that one node process may spend per bucket and window without a lease, not counting what the
+        /// budget has since paid for.
         per_node: Amount,
     },
-    /// Counts, never refuses.
+    /// Counts usage but never refuses a request.
     Shadow,
 }
 
-/// What becomes of a request that an exhausted budget covers.
+/// What happens to a request when its budget is exhausted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum OnExhausted {
-    /// It is refused.
+    /// The request is refused.
     Refuse,
-    /// It goes to the next, cheaper plan, if there is one.
+    /// The request goes to the next, cheaper plan, if there is one.
     NextPriority,
 }
 
-/// The values that a budget is divided by, for one bucket. Empty for a budget that is not divided.
+/// The `per` values of one bucket, joined into a string. Empty for a budget without `per`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Key(pub Box<str>);
 
-/// Names one bucket in whatever window is the current one.
+/// Identifies a bucket independently of its window.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct BucketName {
     /// The budget.
     pub budget: BudgetId,
-    /// The values that it is divided by.
+    /// The bucket's `per` values.
     pub key: Key,
 }
 
 impl Budget {
-    /// The same, as long as nobody wants it: its windows go on, and no new request is covered.
+    /// Returns a retired copy of the budget: its windows continue, but it matches no request.
     #[must_use]
     pub fn put_away(&self) -> Self {
         Self { covers: Cover::nobody(), ..self.clone() }
     }
 
-    /// Whether nobody wants it any more, and only what was spent of it is remembered.
+    /// Whether the budget is retired and only kept to remember its spend.
     pub fn is_away(&self) -> bool {
         self.covers == Cover::nobody()
     }
 
-    /// Whether it can be kept. If not: the field, and what was expected of it.
+    /// Validates the budget.
     pub fn check(&self) -> Result<(), Invalid> {
         let wrong = |field, expected: String| Err(Invalid { field, expected });
         if self.name.is_empty() || self.name.len() > MOST_NAME_BYTES {

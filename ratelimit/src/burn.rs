@@ -1,4 +1,4 @@
-//! How a bucket was spent over its window, and where that leads.
+//! A bucket's spend over its window, and a forecast based on it.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,26 +8,27 @@ use crate::unit::Amount;
 /// Enough for a chart.
 const MOST_POINTS: usize = 96;
 
-/// What had been spent at some moments, the oldest first.
+/// Samples of cumulative spend, oldest first.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Burn(Vec<(Timestamp, Amount)>);
 
-/// What happens if spending keeps its pace.
+/// The projected result if spending continues at its current rate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Forecast {
-    /// Spent by the window's end, if nothing were refused.
+    /// Spend at the end of the window, if no request were refused.
     pub spent: Amount,
-    /// When nothing is left, if that is within the window.
+    /// When the bucket is exhausted, if that happens within the window.
     pub runs_out: Option<Timestamp>,
 }
 
 impl Burn {
-    /// The oldest first.
+    /// The samples, oldest first.
     pub fn points(&self) -> &[(Timestamp, Amount)] {
         &self.0
     }
 
-    /// Adds a later point. The one whose neighbours are closest makes room, so that points stay spread over the window.
+    /// Appends a sample. When the history is full, the sample with the closest neighbors is dropped, so that samples
+    /// stay spread over the window.
     pub fn add(&mut self, at: Timestamp, spent: Amount) {
         if self.0.last().is_some_and(|(last, _)| *last >= at) {
             return;
@@ -39,8 +40,11 @@ impl Burn {
         }
     }
 
-    /// By the pace of the last quarter of the window's length, or of as much of it as was sampled. Without samples that are
-    /// old enough, by the pace since the window began. None in its first hour or twenty-fourth, and where it never ends.
+    /// Extrapolates the rate of the last quarter of the window's length, or of as much of it as was sampled. Without
+    /// old enough samples, uses the rate since the window began.
+    ///
+    /// Returns `None` for a window that never ends, and during the first hour or first 1/24 of a window, whichever is
+    /// shorter.
     pub fn forecast(
         &self,
         window: Span,

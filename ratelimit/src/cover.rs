@@ -1,4 +1,4 @@
-//! Whom a budget covers. Which of its buckets a request falls into is told in `key`.
+//! Selects the requests that a budget applies to. See `key` for the bucket that a request is charged to.
 
 use std::fmt;
 
@@ -6,21 +6,21 @@ use serde::{Deserialize, Serialize};
 
 use crate::invalid::Invalid;
 
-/// The most conditions of one budget.
+/// Max matchers per budget.
 const MOST_MATCHERS: usize = 32;
-/// The most patterns of one condition.
+/// Max patterns per matcher.
 const MOST_PATTERNS: usize = 256;
-/// The longest pattern and the longest name of a label or header, in bytes: longer values can't be told apart in keys either.
+/// Max length of a pattern, label name or header name. Keys cannot distinguish longer values either.
 const MOST_BYTES: usize = 256;
-/// Bytes of all patterns of a cover: a budget is one item of a snapshot, which takes a MiB.
+/// Max total length of a selector's patterns. A budget is one snapshot item, which is limited to 1 MiB.
 const MOST_PATTERN_BYTES: usize = 256 << 10;
-/// The most dimensions that a budget is divided by.
+/// Max `per` dimensions of a budget.
 const MOST_DIVISIONS: usize = 8;
 
-/// What a budget can be divided by, and what its matchers look at.
+/// A request attribute that a budget can match on or be divided by.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Dimension {
-    /// The consumer's organisation.
+    /// The consumer's organization.
     Organization,
     /// The consumer's team.
     Team,
@@ -28,44 +28,44 @@ pub enum Dimension {
     User,
     /// The name of the API key that was used.
     ApiKey,
-    /// The model that the client asked for.
+    /// The model that the client requested.
     Model,
-    /// The route that was taken.
+    /// The matched route.
     Route,
-    /// The backend that is asked, as `namespace/name`.
+    /// The selected backend, as `namespace/name`.
     Backend,
     /// One of the consumer's labels.
     Label(String),
-    /// One of the request's headers, by its name in lower case.
+    /// A request header, by its lowercase name.
     Header(String),
     /// The consumer itself, as `namespace/name`.
     Consumer,
-    /// The address that the request came from, as text.
+    /// The client address, as text.
     Source,
-    /// The end user whom a trusted consumer names; the consumer itself where it names none.
+    /// The end user that a trusted consumer names, or else the consumer itself.
     EndUser,
 }
 
-/// All of these must match. Without any, everybody is covered.
+/// Selects the requests that satisfy all matchers. An empty selector matches every request.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cover {
-    /// Each names a dimension and the patterns of which one must match.
+    /// The conditions.
     pub matchers: Vec<Matcher>,
 }
 
-/// One condition.
+/// A condition on one dimension.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Matcher {
-    /// What is looked at.
+    /// The attribute to test.
     pub dimension: Dimension,
-    /// One of them must match; `*` stands for any run of characters.
+    /// At least one pattern must match. `*` matches any sequence of characters.
     pub patterns: Vec<String>,
 }
 
-/// What is known of a request. What it lacks is None: nothing matches that, not even `*`.
+/// The attributes of a request. A missing attribute is `None` and matches no pattern, not even `*`.
 #[derive(Clone, Copy)]
 pub struct Facts<'a> {
-    /// The consumer's organisation.
+    /// The consumer's organization.
     pub organization: Option<&'a str>,
     /// The consumer's team.
     pub team: Option<&'a str>,
@@ -73,21 +73,21 @@ pub struct Facts<'a> {
     pub user: Option<&'a str>,
     /// The consumer itself, as `namespace/name`.
     pub consumer: Option<&'a str>,
-    /// The address that the request came from, as text.
+    /// The client address, as text.
     pub source: Option<&'a str>,
-    /// The end user whom a trusted consumer names; the consumer itself where it names none.
+    /// The end user that a trusted consumer names, or else the consumer itself.
     pub end_user: Option<&'a str>,
     /// The name of the API key that was used.
     pub api_key: Option<&'a str>,
-    /// The model that the client asked for.
+    /// The model that the client requested.
     pub model: Option<&'a str>,
-    /// The route that was taken.
+    /// The matched route.
     pub route: Option<&'a str>,
-    /// The backend that is asked, as `namespace/name`.
+    /// The selected backend, as `namespace/name`.
     pub backend: Option<&'a str>,
-    /// The value of one of the consumer's labels.
+    /// Looks up a consumer label.
     pub label: &'a (dyn Fn(&str) -> Option<&'a str> + Sync),
-    /// The value of one of the request's headers, by its name in lower case.
+    /// Looks up a request header by its lowercase name.
     pub header: &'a (dyn Fn(&str) -> Option<&'a str> + Sync),
 }
 
@@ -111,7 +111,7 @@ impl Default for Facts<'_> {
 }
 
 impl<'a> Facts<'a> {
-    /// What the request is in one dimension.
+    /// The request's value for `dimension`.
     pub fn value(&self, dimension: &Dimension) -> Option<&'a str> {
         match dimension {
             Dimension::Organization => self.organization,
@@ -131,18 +131,18 @@ impl<'a> Facts<'a> {
 }
 
 impl Cover {
-    /// Covers no request, and is one that every member takes: no address is written so.
+    /// A selector that is valid on every member but matches no request, because no address equals `nobody`.
     pub fn nobody() -> Self {
         let patterns = vec!["nobody".to_owned()];
         Self { matchers: vec![Matcher { dimension: Dimension::Source, patterns }] }
     }
 
-    /// Whether a request is covered.
+    /// Whether the request satisfies all matchers.
     pub fn holds(&self, facts: &Facts<'_>) -> bool {
         self.matchers.iter().all(|matcher| matcher.holds(facts))
     }
 
-    /// Whether a budget may have it.
+    /// Validates the selector.
     pub fn check(&self) -> Result<(), Invalid> {
         if self.matchers.len() > MOST_MATCHERS {
             return Err(Invalid::new(
@@ -155,21 +155,21 @@ impl Cover {
         match patterns.map(String::len).sum::<usize>() {
             bytes if bytes > MOST_PATTERN_BYTES => Err(Invalid::new(
                 "match",
-                format!("at most {MOST_PATTERN_BYTES} bytes of patterns in all, not {bytes}"),
+                format!("at most {MOST_PATTERN_BYTES} bytes of patterns in total, not {bytes}"),
             )),
             _ => Ok(()),
         }
     }
 }
 
-/// Whether a budget may be divided by these.
+/// Validates a budget's `per` dimensions.
 pub fn check_divisions(per: &[Dimension]) -> Result<(), Invalid> {
     if per.len() > MOST_DIVISIONS {
         return Err(Invalid::new("per", format!("at most {MOST_DIVISIONS} dimensions, not {}", per.len())));
     }
     for (place, dimension) in per.iter().enumerate() {
         if per[..place].contains(dimension) {
-            return Err(Invalid::new("per", format!("each dimension once, not {dimension} again")));
+            return Err(Invalid::new("per", format!("each dimension once, not {dimension} twice")));
         }
         dimension.check("per")?;
     }
@@ -218,13 +218,13 @@ impl Dimension {
             | Self::EndUser => {
                 return Ok(());
             }
-            Self::Label(name) => ("a label's name: visible letters", name, |byte| byte.is_ascii_graphic()),
+            Self::Label(name) => ("a label name of visible ASCII", name, |byte| byte.is_ascii_graphic()),
             Self::Header(name) => {
-                ("a header's name: lower case letters, digits and signs", name, is_header_letter)
+                ("a valid lowercase header name", name, is_header_letter)
             }
         };
         if !(1..=MOST_BYTES).contains(&name.len()) || !name.bytes().all(fits) {
-            return Err(Invalid::new(field, format!("{what}, 1 to {MOST_BYTES} of them, not {name:?}")));
+            return Err(Invalid::new(field, format!("{what}, 1 to {MOST_BYTES} bytes long, not {name:?}")));
         }
         Ok(())
     }
@@ -250,13 +250,13 @@ impl fmt::Display for Dimension {
     }
 }
 
-/// A token of RFC 9110, section 5.6.2, without upper case.
+/// A token character of RFC 9110, section 5.6.2, excluding uppercase letters.
 fn is_header_letter(byte: u8) -> bool {
     byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"!#$%&'*+-.^_`|~".contains(&byte)
 }
 
-/// Whether all of `value` is what `pattern` says. The parts between stars are taken where they are first found, which is
-/// never worse than later: nothing is tried twice.
+/// Whether `pattern` matches all of `value`. Each literal between stars takes its first occurrence, which is never
+/// worse than a later one, so no backtracking is needed.
 pub fn matches(pattern: &str, value: &str) -> bool {
     let Some((head, tail)) = pattern.split_once('*') else { return pattern == value };
     let Some(mut rest) = value.strip_prefix(head) else { return false };

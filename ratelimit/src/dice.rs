@@ -1,11 +1,11 @@
-//! Numbers that look random and are the same in each run: for tests that try many cases. From a seed, by splitmix64.
+//! A seeded, deterministic random number generator (splitmix64) for randomized tests.
 
-/// A seed and its place in the sequence.
+/// The generator state.
 #[derive(Clone, Debug)]
 pub(crate) struct Dice(pub(crate) u64);
 
 impl Dice {
-    /// From 0 up to, but without, `bound`.
+    /// Returns a number in `0..bound`.
     pub(crate) fn below(&mut self, bound: u64) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = self.0;

@@ -1,44 +1,44 @@
-//! Deliberate faults, for the simulator to prove that it can fail: each stands where one guard of a promise stands. Without
-//! the feature `planted-faults` all of this is the constant `false`.
+//! Planted faults: deliberate bugs that prove that the simulator detects violations. Each fault disables one safeguard.
+//! Without the `planted-faults` feature, every check is the constant `false`.
 
-/// A guard that can be taken away.
+/// A deliberate bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
     /// A batch that was applied before is applied again.
     SequenceUnchecked,
-    /// What a lease gives back becomes free twice.
+    /// An amount that a lease returns is freed twice.
     ReturnedTwice,
-    /// What a silent node holds is granted to others.
+    /// The leases of an unresponsive node are granted to other nodes.
     ReclaimedByTimeout,
-    /// A restarted node takes what it had reserved for unspent.
+    /// A restarted node treats its open reservations as unspent.
     JournalForgotten,
-    /// A window goes on for a moment after its end.
+    /// A window continues briefly after its end.
     WindowOffByOne,
-    /// A grant does not reduce what is free.
+    /// A grant does not reduce the free amount.
     GrantUncounted,
-    /// A node reports a return and goes on to spend it.
+    /// A node reports an amount as returned and still spends it.
     ReturnStillSpendable,
     /// A closed session's leases are freed rather than forfeited.
     ForfeitFreed,
     /// Cluster time follows a leader whose clock went back.
     TimeRunsBack,
-    /// An overrun is not booked.
+    /// An overrun is not recorded.
     OverrunForgotten,
-    /// Rows of a batch whose answer was lost are sent with the next one again.
+    /// The rows of a batch whose response was lost are sent again with the next batch.
     RowsSentTwice,
-    /// A limit that is raised gives what it was raised to, not by.
+    /// Raising a limit frees the whole new limit instead of the difference.
     RaiseGivesAll,
-    /// What comes to a hold while its answer grows is not taken from the lease.
+    /// A reservation is extended without deducting from the lease.
     GrowthUntaken,
-    /// A journal does not say that a hold has grown.
+    /// The journal ignores reservation extensions.
     GrowthForgotten,
-    /// An answer is ended as if its provider stopped at once.
+    /// A response is truncated as if its provider stopped immediately.
     EndedTooLate,
-    /// A node spends without a lease what it has heard to be left.
+    /// A node spends the known remainder of a budget without a lease.
     LimitByHearsay,
 }
 
-/// All of them, for campaigns over each.
+/// All faults, for campaigns that test each one.
 pub const ALL: [Fault; 16] = [
     Fault::SequenceUnchecked,
     Fault::ReturnedTwice,
@@ -63,29 +63,29 @@ std::thread_local! {
     static PLANTED: std::cell::Cell<Option<Fault>> = const { std::cell::Cell::new(None) };
 }
 
-/// As `PLANTED`, for a process of many threads.
+/// Like `PLANTED`, but for all threads of the process.
 #[cfg(feature = "planted-faults")]
 static EVERYWHERE: std::sync::OnceLock<Fault> = std::sync::OnceLock::new();
 
-/// Plants a fault in the whole process, for good.
+/// Plants a fault in the whole process, permanently.
 #[cfg(feature = "planted-faults")]
 pub fn plant_everywhere(fault: Fault) {
     EVERYWHERE.get_or_init(|| fault);
 }
 
-/// Plants a fault on this thread, or takes it away.
+/// Plants a fault on this thread. `None` removes it.
 #[cfg(feature = "planted-faults")]
 pub fn plant(fault: Option<Fault>) {
     PLANTED.set(fault);
 }
 
-/// Whether this guard is taken away.
+/// Whether `fault` is planted.
 #[cfg(feature = "planted-faults")]
 pub(crate) fn planted(fault: Fault) -> bool {
     PLANTED.get().or_else(|| EVERYWHERE.get().copied()) == Some(fault)
 }
 
-/// Whether this guard is taken away: never.
+/// Always false: this build has no planted faults.
 #[cfg(not(feature = "planted-faults"))]
 pub(crate) const fn planted(_fault: Fault) -> bool {
     false

@@ -1,14 +1,12 @@
-//! A definition that can't be kept: which field of it, and what was expected there. One type for windows, covers and prices,
-//! since all of them are checked by whoever proposes them and once more where they are applied.
+//! The validation error for windows, selectors and prices. They are validated when proposed and again when applied.
 
-use std::fmt;
-
-/// Why a definition is refused.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// An invalid field of a definition.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{field}: expected {expected}")]
 pub struct Invalid {
-    /// Which field.
+    /// The field name.
     pub field: &'static str,
-    /// What was expected there, and what came.
+    /// The expected value, usually followed by the actual one.
     pub expected: String,
 }
 
@@ -17,11 +15,3 @@ impl Invalid {
         Self { field, expected: expected.into() }
     }
 }
-
-impl fmt::Display for Invalid {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: expected {}", self.field, self.expected)
-    }
-}
-
-impl std::error::Error for Invalid {}

@@ -1,37 +1,30 @@
-//! Which of a budget's buckets a request falls into: the values that the budget is divided by, as one text.
+//! Builds the key that selects a request's bucket from the values of the budget's `per` dimensions.
 //!
-//! Values are joined by `/`. A `/` within one, the `%` that marks such letters, and control characters are written as `%`
-//! and two hexadecimal digits: different values never make the same key, and keys can be shown on any terminal.
+//! Values are joined with `/`. Within a value, `/`, `%` and control characters are percent-encoded, so that different
+//! values never produce the same key and any terminal can display it.
 
 use std::borrow::Borrow;
-use std::fmt::{self, Write as _};
+use std::fmt::Write as _;
 
 use crate::budget::Key;
 use crate::cover::{Dimension, Facts};
 
-/// The longest key. Longer ones are refused: shortening them could make one bucket out of two people's.
+/// Max key length. Longer keys are refused, because truncation could merge the buckets of two users.
 pub const MOST_KEY_BYTES: usize = 256;
 
-/// A request's values make a key that is longer than any may be.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// A request's `per` values exceed the key length limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the values of the budget's `per` dimensions exceed {MOST_KEY_BYTES} bytes")]
 pub struct KeyTooLong;
 
-impl fmt::Display for KeyTooLong {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "expected at most {MOST_KEY_BYTES} bytes of values that a budget is divided by")
-    }
-}
-
-impl std::error::Error for KeyTooLong {}
-
 impl Key {
-    /// The key of a request. None where it lacks a value: what that means is for the caller to say.
+    /// The key of a request. `None` if the request lacks one of the values; the caller decides what that means.
     pub fn of(per: &[Dimension], facts: &Facts<'_>) -> Result<Option<Self>, KeyTooLong> {
         let mut text = String::new();
         Ok(Self::write(per, facts, &mut text)?.map(|key| Self(key.into())))
     }
 
-    /// The same into a buffer that is used again and again: to look up a bucket that is known, nothing is allocated.
+    /// Like [`Key::of`], but writes into a reusable buffer, so that looking up a known bucket does not allocate.
     pub fn write<'b>(
         per: &[Dimension],
         facts: &Facts<'_>,
@@ -48,7 +41,7 @@ impl Key {
         if into.len() > MOST_KEY_BYTES { Err(KeyTooLong) } else { Ok(Some(into)) }
     }
 
-    /// Whether it is what somebody means by `asked`: the key itself, one of its values, or some of them by their names as in
+    /// Whether the key matches `filter`, which is the whole key, one of its values, or named values such as
     /// `user=alice,model=gpt-5`.
     pub fn is_meant(&self, per: &[Dimension], asked: &str) -> bool {
         let values: Vec<&str> = self.0.split('/').collect();
@@ -66,12 +59,12 @@ impl Key {
                 && (values.iter().any(|known| is(known, asked)) || asked.split(',').all(is_named))
     }
 
-    /// For people: `user=alice, label:tier=gold`; `everybody` for a budget that is not divided.
+    /// A human-readable form such as `user=alice, label:tier=gold`, or `everybody` for a budget without `per`.
     pub fn describe(&self, per: &[Dimension]) -> String {
         if per.is_empty() {
             return "everybody".to_owned();
         }
-        // Between names a slash says nothing, and `default/alice` is what people write.
+        // A slash is unambiguous in this form, and users write `default/alice`.
         let named = per.iter().zip(self.0.split('/'));
         let named: Vec<_> =
             named.map(|(one, value)| format!("{one}={}", value.replace("%2F", "/"))).collect();
@@ -91,7 +84,7 @@ fn escape(value: &str, into: &mut String) -> Result<(), KeyTooLong> {
     }
     for letter in value.chars() {
         if letter == '/' || letter == '%' || letter.is_ascii_control() {
-            write!(into, "%{:02X}", u32::from(letter)).expect("a String takes all that is written");
+            write!(into, "%{:02X}", u32::from(letter)).expect("writing to a String cannot fail");
         } else {
             into.push(letter);
         }

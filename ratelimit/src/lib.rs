@@ -1,45 +1,47 @@
-//! Who may spend what. Pure: no clock, no socket, no disk, no async, no randomness of its own.
+//! Budgets, leases and usage accounting. This crate is pure: it has no clock, I/O, async code or randomness.
 //!
 //! ```text
 //!            a node                                    the cluster
-//!  request ──reserve──▶ Wallet ──Batch──▶ (Raft) ──▶ Ledger::apply ──▶ Answer ──▶ Wallet
+//!  request ──reserve──▶ Wallet ──Batch──▶ (Raft) ──▶ Ledger::apply ──▶ BatchResponse ──▶ Wallet
 //!     │                   │ leases                     │ buckets, leases, sessions
-//!     └──settle / drop──▶ │ rows ─────────────────────▶│ rows: who spent what
+//!     └──settle / drop──▶ │ rows ─────────────────────▶│ rows: usage totals
 //!                         ▼
-//!                      journal: what a restart must know
+//!                      journal: state for crash recovery
 //! ```
 //!
-//! Read in this order: [`budget`] and [`window`] (what is promised), [`ledger`] (the replicated state machine), [`wallet`]
-//! (a node's leases), [`answer`] (how much to hold), [`journal`] (a node's memory across a crash), [`wire`] (all of it as versioned bytes).
+//! Suggested reading order: [`budget`] and [`window`] (definitions), [`ledger`] (the replicated state machine),
+//! [`wallet`] (a node's leases), `response` (how much to reserve), [`journal`] (a node's write-ahead log), [`wire`]
+//! (versioned encodings).
 //!
-//! # Words
+//! # Terms
 //!
-//! | word | means |
+//! | term | meaning |
 //! | --- | --- |
-//! | budget | a promise: unit, limit, window, whom it covers, what it is divided by |
-//! | bucket | one budget for one key in one window |
-//! | lease | a part of a bucket that one session may spend; its totals (granted, settled, overrun, returned) only grow |
+//! | budget | a limit on one unit per window, with a selector and the dimensions that divide it into buckets |
+//! | bucket | a budget's counter for one key in one window |
+//! | lease | the share of a bucket that one session may spend; its totals (granted, settled, overrun, returned) only grow |
 //! | session | one run of a node's process |
-//! | wallet | a node's leases |
-//! | hold | what one request takes of leases while it runs; it may grow with the answer; settled, released, or forfeited with its node |
-//! | overrun | what was spent without having been leased: by bounded and shadow budgets, or by an answer beyond its hold |
-//! | settlement, row | usage on its way into the ledger; its sum by consumer, model, backend and hour |
-//! | forfeit | what a session that is closed may have spent: counted as spent |
+//! | wallet | all leases of a node |
+//! | reservation | the amount held for a running request; it may grow with the response, and is settled, released or forfeited |
+//! | overrun | spend without a lease: by bounded and shadow budgets, or by a response that exceeds its reservation |
+//! | settlement | a request's actual usage, which replaces its reservation |
+//! | row | the sum of settlements for one consumer, model, backend and hour |
+//! | forfeit | the balance of a closed session's leases, which counts as spent |
 //!
 //! # Invariants
 //!
-//! 1. For each bucket `spent + outstanding + free = limit + adjustments`. All parts are at least 0, but for free after a limit
-//!    was lowered, an overrun, or a debit.
-//! 2. For each lease, on its node, `available + held + spent = granted - withdrawn`, all at least 0. What a node spends is at
-//!    most what it was leased, so no clock, no failure detector and no quorum is needed to never overspend.
-//! 3. A node takes value out of its own reach before it reports it as returned.
-//! 4. A lease belongs to one window and one session. What it pays for is charged to that window.
-//! 5. A batch is applied once; a lease's totals merge, so that saying them again changes nothing.
-//! 6. The same commands make the same bytes, and a snapshot restores to the same bytes.
-//! 7. A hold ends in exactly one way.
+//! 1. For each bucket, `spent + outstanding + free = limit + adjustments`. No part is negative, except `free` after a
+//!    lowered limit, an overrun or a debit.
+//! 2. For each lease on its node, `available + held + spent = granted - withdrawn`, and no part is negative. A node
+//!    spends at most what it has leased, so preventing overspend needs no clock, failure detector or quorum.
+//! 3. A node makes an amount unspendable before it reports the amount as returned.
+//! 4. A lease belongs to one window and one session. Its spend is charged to that window.
+//! 5. A batch is applied once. Lease totals are cumulative, so repeating them has no effect.
+//! 6. The same commands produce the same bytes, and a snapshot restores to the same bytes.
+//! 7. A reservation ends exactly once.
 //!
-//! [`Ledger::check`] checks what the ledger can know of them; the simulator and the model check of the tests check all, and prove by
-//! planted faults ([`fault`]) that they would notice.
+//! [`Ledger::check`] checks the invariants that the ledger can see. The simulator and the model checker check all of
+//! them, and use planted faults ([`fault`]) to prove that they detect violations.
 
 pub mod answer;
 pub mod budget;

@@ -1,60 +1,61 @@
-//! Sound and images: parts of a request's tokens that have prices of their own at many models.
+//! Audio and image tokens, which many models price separately from text.
 
 use serde::{Deserialize, Serialize};
 
 use crate::price::PerMillion;
 
-/// By what is heard or seen.
+/// A request's non-text tokens by modality.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Modalities {
-    /// Sound.
+    /// Audio tokens.
     pub audio: Tokens,
-    /// Images.
+    /// Image tokens.
     pub images: Tokens,
 }
 
-/// Parts of a request's usage.
+/// The tokens of one modality.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tokens {
-    /// Of the input.
+    /// Input tokens.
     pub input: u64,
     /// The part of `input` that was read from the provider's cache.
     pub cached_input: u64,
-    /// Of the output.
+    /// Output tokens.
     pub output: u64,
 }
 
-/// What they cost; none: as text.
+/// Prices by modality. A missing price falls back to the text price.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ModalityRates {
-    /// Sound.
+    /// Audio prices.
     pub audio: TokenRates,
-    /// Images.
+    /// Image prices.
     pub images: TokenRates,
 }
 
-/// What tokens of one modality cost.
+/// The prices of one modality.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TokenRates {
-    /// Input; none: as other input.
+    /// Defaults to the text input price.
     pub input: Option<PerMillion>,
-    /// Input that was read from the provider's cache; none: as other input of the modality.
+    /// For input read from the provider's cache. Defaults to the modality's input price.
     pub cached_input: Option<PerMillion>,
-    /// Output; none: as other output.
+    /// Defaults to the text output price.
     pub output: Option<PerMillion>,
 }
 
 /// Tokens that are not priced yet.
 pub(crate) struct Left {
-    /// Neither read from a cache nor written to one.
+    /// Input that was neither read from nor written to the cache.
     pub(crate) input: u64,
     pub(crate) cached_input: u64,
-    /// What was no reasoning.
+    /// Output other than reasoning.
     pub(crate) output: u64,
 }
 
 impl ModalityRates {
-    /// Takes what has a price of its own off `left`. Returns its cost, in millionths of what the prices are in.
+    /// Removes the tokens that have a modality price from `unpriced`, and returns their cost in millionths of a
+    /// nano-dollar.
     pub(crate) fn millionths(&self, of: &Modalities, left: &mut Left) -> u128 {
         let mut sum: u128 = 0;
         let mut take = |from: &mut u64, tokens: u64, price: PerMillion| {
@@ -75,7 +76,7 @@ impl ModalityRates {
         sum
     }
 
-    /// Whether input that is no text may cost more than text.
+    /// Whether audio or image input has its own price.
     pub fn has_input(&self) -> bool {
         self.audio.input.or(self.images.input).is_some()
     }
@@ -93,7 +94,7 @@ impl ModalityRates {
         self.audio.output.max(self.images.output).unwrap_or(0)
     }
 
-    /// The same with each price changed.
+    /// Applies `change` to each price.
     pub(crate) fn map(&self, change: impl Fn(PerMillion) -> PerMillion) -> Self {
         let rates = |TokenRates { input, cached_input, output }: TokenRates| TokenRates {
             input: input.map(&change),
@@ -103,7 +104,7 @@ impl ModalityRates {
         Self { audio: rates(self.audio), images: rates(self.images) }
     }
 
-    /// Each price by the name that a price list has for it.
+    /// Each price with its field name in a price list.
     pub fn named(&self) -> [(&'static str, Option<PerMillion>); 6] {
         let Self { audio, images } = self;
         [

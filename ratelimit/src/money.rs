@@ -1,55 +1,44 @@
-//! Sums of money as people write them: `250.00 USD`. Exact, to a nano-dollar; never a float.
-
-use std::fmt;
+//! Parses and formats amounts such as `250.00 USD`, exactly to the nano-dollar and without floating point.
 
 use crate::price::NANO_USD;
 use crate::unit::{Amount, MOST_AMOUNT};
 
-/// Digits after the point that a nano-dollar has.
+/// Decimal places of a nano-dollar.
 const DIGITS: usize = 9;
 
-/// Not a sum of money.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// A string is not a valid amount of money.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("expected {why}, not {written:?}")]
 pub struct NotMoney {
-    /// What was written.
+    /// The input, truncated to 64 characters.
     pub written: String,
-    /// What is wrong with it.
+    /// What is wrong with the input.
     pub why: WhyNotMoney,
 }
 
-/// What is wrong with a sum.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The reason that an amount is invalid. It displays as what was expected.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WhyNotMoney {
-    /// It does not end with ` USD`.
+    /// The input does not end with ` USD`.
+    #[error("a sum in USD, such as \"250.00 USD\"")]
     Currency,
-    /// What is before that is not digits with a point among them.
+    /// The number is not a plain decimal.
+    #[error("digits and at most one point, such as \"250.00 USD\"")]
     Number,
-    /// More than nine digits after the point.
+    /// The number has more than nine decimal places.
+    #[error("at most nine digits after the point")]
     TooFine,
-    /// More than can be counted.
+    /// The amount exceeds `MAX_AMOUNT`.
+    #[error("at most 2,300,000,000 USD")]
     TooMuch,
 }
 
-impl fmt::Display for NotMoney {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let why = match self.why {
-            WhyNotMoney::Currency => "a sum in USD, such as \"250.00 USD\"",
-            WhyNotMoney::Number => "digits and at most one point, such as \"250.00 USD\"",
-            WhyNotMoney::TooFine => "at most nine digits after the point",
-            WhyNotMoney::TooMuch => "at most 2,300,000,000 USD",
-        };
-        write!(f, "expected {why}, not {:?}", self.written)
-    }
-}
-
-impl std::error::Error for NotMoney {}
-
-/// Nano-dollars of a sum such as `250.00 USD`.
+/// Parses an amount such as `250.00 USD` into nano-dollars.
 pub fn parse_usd(written: &str) -> Result<Amount, NotMoney> {
     parse(written).map_err(|why| NotMoney { written: written.chars().take(64).collect(), why })
 }
 
-/// A sum with at least cents, and as many digits more as it needs.
+/// Formats nano-dollars with two decimal places, or more if needed.
 pub fn format_usd(nano_usd: Amount) -> String {
     let fraction = format!("{:0DIGITS$}", nano_usd % NANO_USD);
     let (cents, finer) = fraction.split_at(2);
@@ -65,13 +54,13 @@ fn parse(written: &str) -> Result<Amount, WhyNotMoney> {
     if !digits(whole) || !fraction.is_none_or(digits) {
         return Err(WhyNotMoney::Number);
     }
-    // Zeros at the end say nothing more.
+    // Trailing zeros are not significant.
     let fraction = fraction.unwrap_or_default().trim_end_matches('0');
     if fraction.len() > DIGITS {
         return Err(WhyNotMoney::TooFine);
     }
     let whole: Amount = whole.parse().map_err(|_| WhyNotMoney::TooMuch)?;
-    let nano: Amount = format!("{fraction:0<DIGITS$}").parse().expect("nine digits are a u64");
+    let nano: Amount = format!("{fraction:0<DIGITS$}").parse().expect("nine digits fit in a u64");
     let sum = whole.checked_mul(NANO_USD).and_then(|whole| whole.checked_add(nano));
     sum.filter(|sum| *sum <= MOST_AMOUNT).ok_or(WhyNotMoney::TooMuch)
 }

@@ -1,8 +1,8 @@
-//! What a request costs. Prices are nano-dollars per million tokens, in whole numbers: $0.0375 per million is 37,500,000 of
-//! them, exact, and so is anything that is published. A request's cost is summed first and rounded once.
+//! Computes request costs. Prices are integer nano-dollars per million tokens, which represents every published price
+//! exactly: $0.0375 per million is 37,500,000. A request's cost is summed first and rounded once.
 //!
-//! Each token is billed once: what was read from or written to the provider's cache is a part of the input, reasoning is a
-//! part of the output, sound and images may be of both, and the rest of each goes by the plain price.
+//! Each token is billed once. Cache reads and writes are part of the input, reasoning is part of the output, and audio
+//! and images may be part of either. The remaining tokens use the base price.
 
 use serde::{Deserialize, Serialize};
 
@@ -12,90 +12,90 @@ use crate::searches::{SearchPrices, Searches};
 use crate::unit::{Amount, MOST_AMOUNT};
 use crate::usage::Usage;
 
-/// A dollar.
+/// Nano-dollars in one dollar.
 pub const NANO_USD: Amount = 1_000_000_000;
-/// Nano-dollars for a million tokens.
+/// Nano-dollars per million tokens.
 pub type PerMillion = u64;
 
-/// What prices are multiplied by, in billionths: 1.1 is 1,100,000,000 of them.
+/// A price multiplier in billionths: 1.1 is 1,100,000,000.
 pub type Factor = u64;
 
 const MILLION: u128 = 1_000_000;
-/// A factor that changes nothing.
+/// The factor 1.0.
 const ONE: u128 = 1_000_000_000;
-/// The dearest price: a million dollars for a million tokens, or for a thousand searches. Keeps sums far from overflow.
+/// A million dollars per million tokens, or per thousand searches. This keeps sums far from overflow.
 pub(crate) const MOST_PRICE: PerMillion = 1_000_000 * NANO_USD;
-/// The most tiers of one model.
+/// Max tiers per model.
 const MOST_TIERS: usize = 16;
 
-/// What the tokens of a request cost, by kind.
+/// Token prices by kind.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rates {
-    /// Input.
+    /// The base input price.
     pub input: PerMillion,
-    /// Output.
+    /// The base output price.
     pub output: PerMillion,
-    /// Input that was read from the provider's cache; none: as other input.
+    /// For input read from the provider's cache. Defaults to `input`.
     pub cached_input: Option<PerMillion>,
-    /// Input that was written to the provider's cache; none: as other input.
+    /// For input written to the provider's cache. Defaults to `input`.
     pub cache_creation_input: Option<PerMillion>,
-    /// Such input that the cache keeps for an hour rather than some minutes; none: as other input that was written to it.
+    /// For input cached for an hour instead of a few minutes. Defaults to `cache_creation_input`.
     pub hour_cache_input: Option<PerMillion>,
-    /// Output that was reasoning; none: as other output.
+    /// For reasoning output. Defaults to `output`.
     pub reasoning: Option<PerMillion>,
-    /// Sound and images.
+    /// Audio and image prices.
     #[serde(default)]
     pub modalities: ModalityRates,
 }
 
-/// What a model costs.
+/// The prices of one model.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Prices {
-    /// Where no tier applies.
+    /// The rates used when no tier applies.
     pub rates: Rates,
-    /// For each request, beside its tokens: nano-dollars.
+    /// A fixed fee per request, in nano-dollars.
     pub request: Amount,
-    /// For searches that the provider makes: the same whatever the request's length and terms.
+    /// Prices of the provider's searches. Tiers and factors do not affect them.
     pub searches: SearchPrices,
-    /// Other rates for long requests, by rising length.
+    /// Rates for long requests, in ascending order of length.
     pub tiers: Vec<Tier>,
 }
 
-/// Rates for all tokens of requests whose input is long.
+/// Rates that apply to all tokens of a request with a long input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tier {
-    /// For requests of more input tokens than this.
+    /// The tier applies to requests with more input tokens than this.
     pub over_input_tokens: u64,
-    /// In place of all other rates.
+    /// These replace all other rates.
     pub rates: Rates,
 }
 
-/// What is priced apart, though the ledger does not tell it apart.
+/// Usage that is priced separately but not recorded separately in the ledger.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Aside {
-    /// The part of what was written to the provider's cache that it keeps for an hour rather than some minutes.
+    /// The part of the cache writes that is kept for an hour instead of a few minutes.
     pub hour_cache_input: u64,
-    /// What the provider searched for.
+    /// Searches that the provider ran.
     pub searches: Searches,
-    /// The parts of input and output that are sound and images.
+    /// The audio and image parts of input and output.
     pub modalities: Modalities,
 }
 
-/// The most that a request can come to.
+/// Upper bounds of a request's usage.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Most {
     /// Input tokens.
     pub input: u64,
     /// Output tokens.
     pub output: u64,
-    /// What the provider may search for.
+    /// Searches that the provider may run.
     pub searches: Searches,
-    /// Whether any of the input may be sound or images.
+    /// Whether the input may contain audio or images.
     pub has_media: bool,
 }
 
 impl Prices {
-    /// What a finished request cost, in nano-dollars: halves go to the even neighbour.
+    /// The cost of a finished request in nano-dollars, rounded half to even.
     pub fn cost(&self, usage: &Usage, aside: &Aside) -> Amount {
         let tokens = self.rates_for(usage.input).millionths(usage, aside);
         let millionths = tokens.saturating_add(self.searches.millionths(aside.searches));
@@ -105,8 +105,8 @@ impl Prices {
         self.with_request(whole + u128::from(up))
     }
 
-    /// The most that a request can cost, whatever kinds of tokens its own turn out to be: to hold before it is sent. Never less
-    /// than `cost` of any such usage.
+    /// The amount to reserve before sending a request. It is at least the `cost` of any usage within `bounds`, whatever
+    /// kinds of tokens that has.
     pub fn bound(&self, most: &Most) -> Amount {
         let Most { input: input_tokens, output: output_tokens, searches, has_media } = *most;
         let tiers =
@@ -119,14 +119,14 @@ impl Prices {
         self.with_request(dearest.max().unwrap_or_default().saturating_add(searches).div_ceil(MILLION))
     }
 
-    /// What a million tokens cost times a factor, of every kind; what requests and searches cost beside them stays.
+    /// Multiplies all token prices by `factor`. Request and search prices do not change.
     #[must_use]
     pub fn times(&self, factor: Factor) -> Self {
         let tiers = self.tiers.iter().map(|tier| Tier { rates: tier.rates.times(factor), ..*tier });
         Self { rates: self.rates.times(factor), tiers: tiers.collect(), ..*self }
     }
 
-    /// Whether a price list may have them.
+    /// Validates the prices.
     pub fn check(&self) -> Result<(), Invalid> {
         if self.request > MOST_PRICE {
             return Err(Invalid::new(
@@ -149,7 +149,7 @@ impl Prices {
             let (first, second) = (pair[0].over_input_tokens, pair[1].over_input_tokens);
             return Err(Invalid::new(
                 "tiers",
-                format!("each longer than the one before, not {second} after {first}"),
+                format!("strictly ascending thresholds, not {second} after {first}"),
             ));
         }
         std::iter::once(&self.rates)
@@ -170,7 +170,7 @@ impl Prices {
 
 impl Rates {
     fn times(&self, factor: Factor) -> Self {
-        // A part of a nano-dollar is a whole one: never too little is held.
+        // Round up, so that too little is never reserved.
         let times = |price: PerMillion| {
             let product = (u128::from(price) * u128::from(factor)).div_ceil(ONE);
             PerMillion::try_from(product).unwrap_or(MOST_PRICE).min(MOST_PRICE)
@@ -186,9 +186,9 @@ impl Rates {
         }
     }
 
-    /// Millionths of a nano-dollar. No token is in two parts, so that sums of checked prices are far from overflow.
+    /// The cost in millionths of a nano-dollar. Each token is counted once, so validated prices cannot overflow.
     fn millionths(&self, usage: &Usage, aside: &Aside) -> u128 {
-        // A provider that reports a part as larger than the whole is taken by its whole.
+        // If a provider reports a part that exceeds its total, the part is capped at the total.
         let cached = usage.cached_input.min(usage.input);
         let created = usage.cache_creation_input.min(usage.input - cached);
         let hour = aside.hour_cache_input.min(created);

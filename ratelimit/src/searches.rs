@@ -1,35 +1,35 @@
-//! Searches that a provider makes for an answer and bills apart from its tokens: how many there were, and what they cost.
+//! Counts and prices of the searches that a provider runs for a response and bills separately from tokens.
 
 use serde::{Deserialize, Serialize};
 
 use crate::price::MOST_PRICE;
 
-/// Nano-dollars for a thousand searches.
+/// Nano-dollars per thousand searches.
 pub type PerThousand = u64;
 
-/// Searches are priced by the thousand, and sums are kept in millionths of a nano-dollar.
+/// Converts a price per thousand to millionths of a nano-dollar, the unit of sums.
 const MILLIONTHS: u128 = 1_000;
 
-/// How many there were, by where was searched.
+/// Search counts by kind.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Searches {
-    /// In the web.
+    /// Web searches.
     pub web: u64,
-    /// In files that the provider keeps.
+    /// Searches in files stored at the provider.
     pub files: u64,
 }
 
-/// What they cost.
+/// Search prices by kind.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SearchPrices {
-    /// In the web.
+    /// For web searches.
     pub web: PerThousand,
-    /// In files that the provider keeps.
+    /// For searches in files stored at the provider.
     pub files: PerThousand,
 }
 
 impl SearchPrices {
-    /// Millionths of a nano-dollar.
+    /// The cost of `searches` in millionths of a nano-dollar.
     pub(crate) fn millionths(&self, searches: Searches) -> u128 {
         let cost = |count: u64, price: PerThousand| u128::from(count) * u128::from(price);
         cost(searches.web, self.web)
@@ -37,7 +37,7 @@ impl SearchPrices {
             .saturating_mul(MILLIONTHS)
     }
 
-    /// The first price that is more than a price list may have.
+    /// The field name and value of the first price above `MAX_PRICE`.
     pub(crate) fn too_dear(&self) -> Option<(&'static str, PerThousand)> {
         [("webSearch", self.web), ("fileSearch", self.files)]
             .into_iter()

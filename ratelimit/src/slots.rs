@@ -1,29 +1,29 @@
-//! What one node may have running at once, held in an atomic so that no request waits for another. A slot is held from
-//! admission to the answer's end; dropped, it is given back, so no path through a request can leak one.
+//! A lock-free limit on a node's concurrent requests. A slot is held from admission until the response ends. It is
+//! released on drop, so no code path can leak one.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// What a request may cost at most, known before it is sent.
+/// Upper bounds of a request's tokens, known before it is sent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Need {
-    /// An upper bound of the input tokens: a byte-level tokenizer never makes more tokens than there are bytes.
+    /// Max input tokens. A byte-level tokenizer never produces more tokens than bytes.
     pub input_tokens_bound: u64,
-    /// The client's own bound on output tokens, if it gave one.
+    /// The client's output token limit, if any.
     pub output_tokens_bound: Option<u64>,
 }
 
-/// A normal no.
+/// The reason that no slot is available. This is a normal result, not a failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refused {
-    /// As many requests are running as this node takes; one will end soon.
+    /// The node is at its concurrency limit.
     Busy {
         /// The limit that was reached.
         limit: u64,
     },
 }
 
-/// A node's slots.
+/// A node's concurrency limit and the number of slots in use.
 #[derive(Debug)]
 pub struct Slots {
     limit: u64,
@@ -31,12 +31,12 @@ pub struct Slots {
 }
 
 impl Slots {
-    /// Slots that let `limit` requests run at once.
+    /// Allows `limit` concurrent requests.
     pub fn new(limit: u64) -> Arc<Self> {
         Arc::new(Self { limit, held: AtomicU64::new(0) })
     }
 
-    /// Holds what `need` asks for, or says why not. Nothing is held after a refusal.
+    /// Takes a slot, or refuses if all are in use.
     pub fn reserve(self: &Arc<Self>, need: Need) -> Result<Slot, Refused> {
         let taken = self
             .held
@@ -47,18 +47,18 @@ impl Slots {
         }
     }
 
-    /// How many holds are open.
+    /// The number of slots in use.
     pub fn held(&self) -> u64 {
         self.held.load(Ordering::Acquire)
     }
 
-    /// How many may be.
+    /// The total number of slots.
     pub const fn limit(&self) -> u64 {
         self.limit
     }
 }
 
-/// One request's slot. Dropped, it is released.
+/// One request's slot, which is released on drop.
 #[derive(Debug)]
 pub struct Slot {
     slots: Arc<Slots>,
@@ -66,22 +66,22 @@ pub struct Slot {
 }
 
 impl Slot {
-    /// The cap on output tokens that the upstream must be told: none, since a slot covers any length of answer.
+    /// The output token limit to send upstream. Always `None`, because a slot covers a response of any length.
     pub const fn output_cap(&self) -> Option<u64> {
         None
     }
 
-    /// What was asked for.
+    /// The bounds that the slot was reserved with.
     pub const fn need(&self) -> Need {
         self.need
     }
 
-    /// The request ended and its cost is known: the hold is given back.
+    /// Releases the slot of a request that has finished.
     pub fn settle(self) {
         drop(self);
     }
 
-    /// The request never reached an upstream: the hold is given back unused.
+    /// Releases the slot of a request that never reached an upstream.
     pub fn release(self) {
         drop(self);
     }

@@ -1,41 +1,41 @@
-//! Time as the core knows it: numbers that it is handed. Cluster time is stamped by the leader on each command and never
-//! runs backwards; a node's own time is a boot-time clock that only measures how long ago something was.
+//! Time types. This crate never reads a clock; callers pass the time in. The leader stamps each command with cluster
+//! time, which never runs backwards. Node time is a boot-time clock that only measures elapsed time.
 
 use serde::{Deserialize, Serialize};
 
-/// A moment of cluster time: milliseconds since 1970-01-01, UTC.
+/// Cluster time, in milliseconds since 1970-01-01 UTC.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Timestamp(pub u64);
 
-/// Milliseconds of one node's boot-time clock, which goes on while the machine sleeps. Of no meaning elsewhere.
+/// Milliseconds on one node's boot-time clock, which keeps running during suspend. Meaningless on other nodes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct NodeTime(pub u64);
 
-/// From `start` up to, but without, `end`.
+/// The half-open interval `start..end`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Span {
-    /// The first moment.
+    /// The inclusive start.
     pub start: Timestamp,
-    /// The first moment that is not in it any more.
+    /// The exclusive end.
     pub end: Timestamp,
 }
 
-/// Milliseconds of an hour.
+/// Milliseconds in an hour.
 pub const HOUR_MS: u64 = 60 * 60 * 1000;
-/// Milliseconds of a day of UTC.
+/// Milliseconds in a UTC day.
 pub const DAY_MS: u64 = 24 * HOUR_MS;
 
 impl Timestamp {
     /// The end of windows that never end.
     pub const NEVER: Self = Self(u64::MAX);
 
-    /// `ms` later; `NEVER` at most.
+    /// Adds `ms` milliseconds, saturating at `NEVER`.
     #[must_use]
     pub const fn plus(self, ms: u64) -> Self {
         Self(self.0.saturating_add(ms))
     }
 
-    /// How long after `earlier` this is, in milliseconds; 0 if it is not.
+    /// Milliseconds since `earlier`, or 0 if that is later.
     pub const fn since(self, earlier: Self) -> u64 {
         self.0.saturating_sub(earlier.0)
     }
@@ -52,23 +52,23 @@ impl Timestamp {
 }
 
 impl NodeTime {
-    /// `ms` later.
+    /// Adds `ms` milliseconds, saturating.
     #[must_use]
     pub const fn plus(self, ms: u64) -> Self {
         Self(self.0.saturating_add(ms))
     }
 
-    /// How long after `earlier` this is, in milliseconds; 0 if it is not.
+    /// Milliseconds since `earlier`, or 0 if that is later.
     pub const fn since(self, earlier: Self) -> u64 {
         self.0.saturating_sub(earlier.0)
     }
 }
 
 impl Span {
-    /// All of time: the window of budgets that never start again.
+    /// All time: the window of budgets that never reset.
     pub const ALWAYS: Self = Self { start: Timestamp(0), end: Timestamp::NEVER };
 
-    /// Whether `at` lies in it.
+    /// Whether the span contains `at`.
     pub fn holds(&self, at: Timestamp) -> bool {
         self.start <= at && at < self.end
     }

@@ -1,13 +1,13 @@
-//! What budgets count, and how much of it a finished request was.
+//! The units that budgets count, and how to measure a finished request in them.
 
 use serde::{Deserialize, Serialize};
 
 use crate::usage::Usage;
 
-/// A count of some unit: tokens, requests, nano-dollars. Whole numbers only: money is never a float.
+/// An integer count of tokens, requests or nano-dollars. Money is never a float.
 pub type Amount = u64;
 
-/// The largest limit, and the most that may ever be booked to one bucket: two of them add up without overflow.
+/// The largest limit, and the most that one bucket can record. Two such amounts add without overflow.
 pub const MOST_AMOUNT: Amount = 1 << 61;
 
 /// What a budget counts.
@@ -23,27 +23,27 @@ pub enum Unit {
     TotalTokens,
     /// Input tokens that were read from the provider's cache.
     CachedInputTokens,
-    /// Output tokens that were reasoning.
+    /// Reasoning tokens, which are part of the output.
     ReasoningTokens,
-    /// Nano-dollars. $0.05 per million tokens is 50 of them a token; 2^61 are 2.3 billion dollars.
+    /// Nano-dollars. $0.05 per million tokens is 50 per token, and 2^61 is 2.3 billion dollars.
     Cost,
-    /// An expression over usage, evaluated by whoever meters the request: this crate only counts its results.
+    /// An expression over usage. The caller evaluates it; this crate only counts the results.
     Expression(String),
 }
 
-/// What one finished request was, in everything that a unit may count.
+/// The measurements of a finished request, for all units.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Measured<'a> {
     /// Tokens by kind.
     pub usage: Usage,
     /// Nano-dollars.
     pub cost_nano_usd: Amount,
-    /// Results of expressions, by their source.
+    /// Expression results, keyed by source text.
     pub expressions: &'a [(String, Amount)],
 }
 
 impl Unit {
-    /// As manifests write it; an expression is its own.
+    /// The unit's name in manifests. An expression's name is its source text.
     pub fn name(&self) -> &str {
         match self {
             Self::Requests => "requests",
@@ -57,7 +57,7 @@ impl Unit {
         }
     }
 
-    /// How much of this unit the request was. None for an expression that nobody evaluated.
+    /// The request's amount in this unit. `None` for an expression that was not evaluated.
     pub fn of(&self, measured: &Measured<'_>) -> Option<Amount> {
         let usage = &measured.usage;
         Some(match self {

@@ -1,9 +1,9 @@
-//! Tokens by kind: the unit in which providers bill, and in which the ledger is kept.
+//! Token usage by kind, as providers bill it and the ledger records it.
 
 use serde::{Deserialize, Serialize};
 
-/// What one answer cost in tokens. `input` includes what was read from or written to the provider's cache, `output`
-/// includes reasoning: the shares are named apart because they are priced apart.
+/// The token usage of one response. `input` includes cache reads and writes, and `output` includes reasoning. These
+/// parts are listed separately because they have their own prices.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Usage {
     /// All input tokens.
@@ -20,21 +20,21 @@ pub struct Usage {
     pub total: u64,
 }
 
-/// Whose figures a usage is made of.
+/// The source of a usage's token counts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Certainty {
-    /// The provider's own.
+    /// Reported by the provider.
     #[default]
     Reported,
-    /// A count of what passed, because the answer ended before the provider said.
+    /// Estimated from the relayed content, because the response ended before the provider reported usage.
     Estimated,
-    /// What was reserved, because nothing is known of how the request ended.
+    /// Taken from the reservation, because the request's outcome is unknown.
     Unknown,
 }
 
 impl Usage {
-    /// Adds without overflow: a ledger that is full stays full rather than starting again at nothing.
+    /// Saturating addition, so that a full counter never wraps to zero.
     #[must_use]
     pub const fn plus(self, other: Self) -> Self {
         Self {
@@ -47,7 +47,7 @@ impl Usage {
         }
     }
 
-    /// What is left without `other`, which went into this sum; None where it can't have.
+    /// Subtracts a usage that was added to this sum. `None` if `other` is larger in any field.
     pub(crate) fn minus(self, other: Self) -> Option<Self> {
         Some(Self {
             input: without(self.input, other.input)?,
@@ -60,7 +60,7 @@ impl Usage {
     }
 }
 
-/// A part of a sum taken out again. A sum that is full stays full: nobody knows how much went into it.
+/// Subtracts `part` from `sum`. A saturated sum stays saturated, because its true value is unknown.
 pub(crate) const fn without(sum: u64, part: u64) -> Option<u64> {
     if sum == u64::MAX { Some(sum) } else { sum.checked_sub(part) }
 }

@@ -81,12 +81,12 @@ fn a_lease_is_over_only_when_its_last_word_is_said() {
         };
         // The window rolls over: the reporter swaps, empties, and closes what is over.
         current.store(balance(0, 7));
-        old.empty();
-        let over = old.is_over();
+        old.withdraw_all();
+        let over = old.is_final();
         let last_words = (old.lease.spent(), old.overrun(), old.lease.withdrawn());
         let _ = request.join().unwrap();
-        old.empty();
-        assert!(old.is_over());
+        old.withdraw_all();
+        assert!(old.is_final());
         let in_the_end = (old.lease.spent(), old.overrun(), old.lease.withdrawn());
         assert!(!over || last_words == in_the_end, "{last_words:?} were not the last: {in_the_end:?}");
     });
@@ -113,16 +113,16 @@ fn what_is_spent_is_seen_or_noticed() {
         let balance = balance(0, 2);
         let held = [(); 2].map(|()| balance.take(1, Usable::Lease).expect("there are two"));
         balance.settle(held[0], 1);
-        assert!(balance.notice_spent(), "the first one is");
+        assert!(balance.mark_dirty(), "the first one is");
         let request = {
             let balance = Arc::clone(&balance);
             thread::spawn(move || {
                 balance.settle(held[1], 1);
-                balance.notice_spent()
+                balance.mark_dirty()
             })
         };
         // The reporter looks, and tells what it sees.
-        balance.look();
+        balance.clear_dirty();
         let told = balance.lease.spent();
         let is_noticed = request.join().unwrap();
         assert!(is_noticed || told == 2, "{told} were told, and nobody looks again");

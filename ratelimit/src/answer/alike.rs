@@ -1,20 +1,20 @@
-//! How long answers got to requests of the same size, whatever else is usual for the model. Scripts ask the same again and
-//! again, and the answers are as long as those before.
+//! Caches response lengths by model and request size. Scripts repeat the same request and get responses of similar
+//! length, whatever is typical for the model.
 
 use std::array;
 
 use crate::wallet::sync::{AtomicU64, Ordering};
 
-/// Sizes that are remembered, of all models together. Others take their places.
+/// Cache slots, shared by all models. A colliding entry replaces the old one.
 const PLACES: usize = 4_096;
-/// Fewer say nothing.
+/// Samples needed before an entry is used.
 const LEAST_SEEN: u64 = 2;
 const MOST_SEEN: u64 = 255;
 
-/// See the file's purpose.
+/// A lock-free cache of the longest recent response for each model and request size.
 #[derive(Debug)]
 pub struct Alike {
-    /// What it is of, how many were seen, and the longest.
+    /// Each slot packs a hash tag (24 bits), a sample count (8 bits) and the max token count (32 bits).
     places: [AtomicU64; PLACES],
 }
 
@@ -25,16 +25,16 @@ impl Default for Alike {
 }
 
 impl Alike {
-    /// A request of so many bytes to a model got an answer of so many tokens.
+    /// Records that a request of `bytes` bytes to `model` produced `tokens` output tokens.
     pub fn learn(&self, model: u64, bytes: u64, tokens: u64) {
         let (place, mark) = self.find(model, bytes);
         let (seen, longest) = read(place, mark).unwrap_or_default();
-        // The longest counts, and is forgotten slowly.
+        // Keep the maximum, and let it decay slowly.
         let longest = tokens.min(u64::from(u32::MAX)).max(longest - longest / 8);
         place.store(mark << 40 | (seen + 1).min(MOST_SEEN) << 32 | longest, Ordering::Relaxed);
     }
 
-    /// The longest of the answers to such requests. None: too few were seen.
+    /// The longest recent response to requests of this size, in tokens. `None` if there are too few samples.
     pub fn longest(&self, model: u64, bytes: u64) -> Option<u64> {
         let (place, mark) = self.find(model, bytes);
         read(place, mark).filter(|(seen, _)| *seen >= LEAST_SEEN).map(|(_, longest)| longest)
@@ -52,7 +52,7 @@ fn read(place: &AtomicU64, mark: u64) -> Option<(u64, u64)> {
     (entry >> 40 == mark).then_some((entry >> 32 & MOST_SEEN, entry & u64::from(u32::MAX)))
 }
 
-/// Sizes are alike that differ by a thirtieth at most.
+/// Maps a byte count to a size class. Sizes in one class differ by about 3% at most.
 fn size(bytes: u64) -> u64 {
     let doublings = u64::from(bytes.max(32).ilog2());
     doublings << 5 | bytes >> (doublings - 5) & 31

@@ -1,70 +1,72 @@
-//! A hold that grows with its answer: when to ask for more, for how much, and when there is no more to be had.
+//! Grows a reservation while a response streams: decides when to extend it, by how much, and when to truncate the
+//! response.
 //!
 //! ```text
-//!  0 ───────── arrived ── ahead ──┬── lead ──▶ held          more is asked for before the hold is used up
-//!                                 └ here the answer has to end, if nothing came
+//!  0 ──────── received ── ahead ──┬── lead ──▶ reserved      an extension is requested before the reservation runs out
+//!                                 └ the response is truncated here if no extension was granted
 //! ```
 
 use crate::fault::{self, Fault};
 use crate::time::NodeTime;
 
-/// A provider hears after so long that it should not write on.
+/// Time that a provider needs to stop generating after a cancellation.
 const REACTION_MS: u64 = 100;
-/// Two pieces may be on their way.
+/// Chunks that may be in transit.
 const ON_THEIR_WAY: u64 = 2;
-/// However slowly it writes.
+/// Lower bound of `tokens_in_flight`, for slow providers.
 const LEAST_AHEAD: u64 = 4;
 
-/// What a provider writes until it hears that it should not, at so many tokens a second in pieces of up to `piece`.
+/// Tokens that a provider generates before a cancellation takes effect, at `tokens_per_second` in chunks of up to
+/// `chunk_tokens`.
 pub fn meanwhile(pace: u64, piece: u64) -> u64 {
     (pace.saturating_mul(REACTION_MS) / 1_000 + ON_THEIR_WAY * piece).max(LEAST_AHEAD)
 }
-/// More is asked for this long before it is needed: others give back what they hold, and leases come.
+/// How early an extension is requested, so that other requests can release their reservations and new leases can
+/// arrive.
 const LEAD_MS: u64 = 1_000;
-/// After a no it is asked for again.
+/// Delay before a refused extension is retried.
 const AGAIN_MS: u64 = 50;
 
-/// What is known of an answer on its way.
+/// Progress of a streaming response.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Arrived {
-    /// Output tokens so far, rather too many than too few.
+    /// Output tokens received so far. An overestimate is safer than an underestimate.
     pub tokens: u64,
-    /// The most that came at once.
+    /// Tokens in the largest chunk.
     pub largest: u64,
 }
 
-/// What to do.
+/// What the caller must do next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Nothing.
+    /// Keep streaming.
     GoOn,
-    /// Hold enough for this many output tokens in all.
+    /// Extend the reservation to this total of output tokens.
     Hold(u64),
-    /// Take no more of it before the last question is answered; end it where the answer is no for sure.
+    /// Pause the stream until the pending extension completes. Truncate the response if the refusal is final.
     Wait,
-    /// End the answer: what was written meanwhile is as much as is held.
+    /// Truncate the response: the tokens already generated use up the reservation.
     End,
 }
 
-/// See the file's purpose.
+/// The state machine that extends one request's reservation.
 #[derive(Clone, Copy, Debug)]
 pub struct Growth {
     held: u64,
     longest: u64,
-    /// Tokens a second.
     pace: u64,
-    /// A question is on its way.
+    /// An extension request is pending.
     is_asking: bool,
-    /// Not asked again before.
+    /// No extension is requested before this time.
     again_at: NodeTime,
-    /// How far ahead more is asked for.
+    /// How far ahead of the stream the next extension reaches.
     lead_ms: u64,
-    /// The provider knows how much it may write.
+    /// The provider received an output limit.
     is_told: bool,
 }
 
 impl Growth {
-    /// `held` output tokens are held of the `longest` that there may be, and `pace` of them come in a second.
+    /// Starts with `reserved` output tokens of a response that may reach `max_tokens`.
     pub const fn new(held: u64, longest: u64, pace: u64) -> Self {
         Self {
             held,
@@ -77,22 +79,23 @@ impl Growth {
         }
     }
 
-    /// The provider was told to write `held` tokens at most. One that writes more is paid for as long as there is something.
+    /// For a provider that received `reserved` as its output limit. If it exceeds the limit, the excess is reserved
+    /// while the budget lasts.
     pub const fn told(held: u64, pace: u64) -> Self {
         Self { is_told: true, ..Self::new(held, u64::MAX, pace) }
     }
 
-    /// Output tokens that are paid for.
+    /// Output tokens currently reserved.
     pub const fn held(&self) -> u64 {
         self.held
     }
 
-    /// The longest that it may be.
+    /// The maximum length of the response, in tokens.
     pub const fn longest(&self) -> u64 {
         self.longest
     }
 
-    /// What may have been written beyond what has arrived, if the provider is told now to end.
+    /// Tokens that the provider may generate beyond those received, if it is cancelled now.
     pub fn ahead(&self, arrived: Arrived) -> u64 {
         if fault::planted(Fault::EndedTooLate) {
             return 0;
@@ -100,10 +103,10 @@ impl Growth {
         meanwhile(self.pace, arrived.largest).min(self.longest.saturating_sub(arrived.tokens))
     }
 
-    /// Says what to do now.
+    /// Decides the next action.
     pub fn look(&mut self, arrived: Arrived, now: NodeTime) -> Step {
         if arrived.tokens > self.longest {
-            // It does not keep to that.
+            // The provider exceeded the expected maximum.
             (self.longest, self.is_told) = (u64::MAX, true);
         }
         if self.held >= self.longest || (self.is_told && arrived.tokens <= self.held) {
@@ -111,7 +114,8 @@ impl Growth {
         }
         let (written, lead) = (arrived.tokens + self.ahead(arrived), self.in_ms(self.lead_ms));
         if self.is_asking {
-            // A question may use up half of the provider's time to react: with all of it, a slow no would come too late.
+            // A pending extension may use half of the provider's reaction time. With all of it, a slow refusal would
+            // come too late.
             return if arrived.tokens + self.in_ms(REACTION_MS / 2) > self.held {
                 Step::Wait
             } else {
@@ -119,7 +123,7 @@ impl Growth {
             };
         }
         if written > self.held && now < self.again_at {
-            // More was refused a moment ago. What is needed now may still be had.
+            // An extension was just refused. A smaller one, for the immediate need, may still succeed.
             if std::mem::take(&mut self.lead_ms) == 0 {
                 return Step::End;
             }
@@ -130,19 +134,20 @@ impl Growth {
             return Step::GoOn;
         }
         self.is_asking = true;
-        // Each time more, so that a long answer asks seldom; less where that was refused, down to what is needed now.
+        // Extensions grow so that a long response needs few of them. After a refusal they shrink, down to the immediate
+        // need.
         let more = if self.lead_ms == LEAD_MS { lead.max(arrived.tokens / 4) } else { lead };
         Step::Hold((written + lead + more).min(self.longest))
     }
 
-    /// So much is held now.
+    /// Records that the reservation was extended to `to` tokens.
     pub fn grown(&mut self, to: u64) {
         self.is_asking = false;
         self.lead_ms = (2 * self.lead_ms + 1).min(LEAD_MS);
         self.held = self.held.max(to);
     }
 
-    /// It was not to be had. A part of it may be.
+    /// Records that the extension was refused. A smaller one may still succeed.
     pub fn refused(&mut self, now: NodeTime) {
         self.is_asking = false;
         self.lead_ms /= 2;

@@ -1,13 +1,13 @@
-//! What to hold for an answer while nobody knows how long it gets.
+//! Decides how much to reserve for a response whose length is not known yet.
 //!
 //! ```text
-//!  plenty is left     ─▶ hold the longest that it can be: nothing more to do
-//!  less is left       ─▶ hold what such answers take ([`Typical`]), and more as it grows ([`Growth`])
-//!  more is not to be had ─▶ the answer ends where its hold does
+//!  ample budget        ─▶ reserve the maximum length; nothing more to do
+//!  low budget          ─▶ reserve the typical length (`ModelProfile`) and extend it while streaming (`Growth`)
+//!  extension refused   ─▶ truncate the response where its reservation ends
 //! ```
 //!
-//! A provider goes on writing until it hears that it should not. So a hold is always [ahead](Growth) of what has arrived, and
-//! what may have been written meanwhile is charged.
+//! A provider keeps generating until a cancellation reaches it. A reservation therefore always stays ahead of the
+//! received tokens, and the tokens that may have been generated in between are charged.
 
 mod alike;
 mod growth;
@@ -19,22 +19,22 @@ pub use typical::Typical;
 
 use crate::unit::Amount;
 
-/// A hold that is at most this part of what is left is *plenty*: however many come at the same time, the last of them find
-/// something, and none of them needs a closer look.
+/// A streaming request reserves its maximum if that is at most 1/16 of the remaining budget. Concurrent requests then
+/// still find budget, and none needs a closer estimate.
 const PLENTY: Amount = 16;
-/// The same for an answer that nobody can end while it is on its way: it has to hold all that it can be.
+/// The same divisor for a non-streaming response, which cannot be truncated and must reserve its full possible length.
 const PLENTY_AT_ONCE: Amount = 4;
 
-/// Whether an answer can be ended while it is on its way.
+/// How a response is delivered, which determines whether it can be truncated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Course {
-    /// It comes in pieces.
+    /// In chunks.
     Flowing,
-    /// It comes in one piece.
+    /// As one body.
     AtOnce,
 }
 
-/// Whether all that a request can take may be held of a bucket without a thought for others.
+/// Whether a request may reserve its maximum `amount` from a bucket without starving other requests.
 pub const fn is_plenty(amount: Amount, left: Amount, course: Course) -> bool {
     let share = match course {
         Course::Flowing => PLENTY,

@@ -1,42 +1,42 @@
-//! What answers of a model are like: how long they get, how fast they come, how many tokens their text has. Learned from
-//! the provider's own figures. A few atomics, shared by all who serve the model, without a lock.
+//! Statistics of one model's responses: length, token rate and tokens per byte, learned from provider-reported usage.
+//! All requests to the model share a few atomics, without a lock.
 //!
-//! Lengths are counted in steps of a fifth: a quantile is at most so much above the truth, and never below it.
+//! The length histogram has steps of about 20%. A quantile is at most one step too high, and never too low.
 
 use std::array;
 use std::time::Duration;
 
 use crate::wallet::sync::{AtomicU64, Ordering};
 
-/// Below this each length has a place of its own; above it each doubling has four.
+/// Each length below this has its own histogram bin. Above it, each doubling has four bins.
 const EXACT: u64 = 8;
 const PLACES: usize = 96;
-/// Older answers count half once so many were seen.
+/// After this many samples, all counts are halved.
 const MOST_SEEN: u64 = 1_024;
-/// Fewer say nothing.
+/// Samples needed before a quantile is reported.
 const LEAST_SEEN: u64 = 3;
-/// Tokens a second before any answer was seen: what fast models do.
+/// Tokens per second assumed before the first sample: the rate of fast models.
 const UNSEEN_PACE: u64 = 100;
-/// What comes in less time says only how fast it is at least.
+/// A shorter response gives only a lower bound of the rate.
 const TIMED_MS: u64 = 250;
-/// Tokens in 1,024 bytes of text before any was seen: English has 250.
+/// Tokens per 1,024 bytes assumed before the first sample. English has 250.
 const UNSEEN_DENSITY: u64 = 320;
 
-/// See the file's purpose.
+/// Lock-free statistics of one model's responses.
 #[derive(Debug)]
 pub struct Typical {
     lengths: [AtomicU64; PLACES],
     seen: AtomicU64,
     pace: AtomicU64,
-    /// Milliseconds of the last answer that took long enough to be timed.
+    /// Duration of the last response that was long enough to measure the rate.
     timed: AtomicU64,
-    /// Milliseconds that answers take from the request to their end.
+    /// Moving average of the time from request to end of response.
     time: AtomicU64,
     piece: AtomicU64,
     density: AtomicU64,
-    /// Tokens of the provider's for 1,024 that were counted here.
+    /// Provider-reported input tokens per 1,024 locally estimated ones.
     count: AtomicU64,
-    /// What was counted here of the request that taught it last.
+    /// The local estimate of the request that last updated `input_ratio`.
     counted: AtomicU64,
 }
 
@@ -59,7 +59,7 @@ impl Default for Typical {
 }
 
 impl Typical {
-    /// An answer of `tokens` has ended. One that was cut short would have been longer.
+    /// Records the length of a finished response. A truncated response counts as twice its length.
     pub fn learn_length(&self, tokens: u64, was_cut: bool) {
         let tokens = if was_cut { tokens.saturating_mul(2) } else { tokens };
         self.lengths[place(tokens)].fetch_add(1, Ordering::Relaxed);
@@ -74,7 +74,7 @@ impl Typical {
         }
     }
 
-    /// So long, or shorter, are this many of a thousand answers. None: too few were seen.
+    /// The length quantile in tokens, for example the median for 500. `None` if there are too few samples.
     pub fn length(&self, thousandths: u64) -> Option<u64> {
         let seen = self.seen.load(Ordering::Relaxed);
         if seen < LEAST_SEEN {
@@ -90,7 +90,7 @@ impl Typical {
         None
     }
 
-    /// So many tokens came in so many milliseconds.
+    /// Records that `tokens` arrived in `ms` milliseconds.
     pub fn learn_pace(&self, tokens: u64, ms: u64) {
         let pace = tokens.saturating_mul(1_000) / ms.max(TIMED_MS);
         if ms >= TIMED_MS {
@@ -101,54 +101,54 @@ impl Typical {
         }
     }
 
-    /// Whether an answer took long enough to tell how fast they come. Others may come all at once.
+    /// Whether any response took long enough to measure the rate. Shorter ones may arrive all at once.
     pub fn has_pace(&self) -> bool {
         known(&self.timed).is_some()
     }
 
-    /// An answer had ended so long after it was asked for.
+    /// Records the time from a request to the end of its response.
     pub fn learn_time(&self, time: Duration) {
         let ms = u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         let before = known(&self.time).unwrap_or(ms);
         self.time.store(before - before / 8 + ms / 8, Ordering::Relaxed);
     }
 
-    /// So long answers take, one with another. Nothing: none was seen.
+    /// The average response time. Zero before the first sample.
     pub fn time(&self) -> Duration {
         Duration::from_millis(self.time.load(Ordering::Relaxed))
     }
 
-    /// Tokens a second.
+    /// Output tokens per second.
     pub fn pace(&self) -> u64 {
         known(&self.pace).unwrap_or(UNSEEN_PACE)
     }
 
-    /// So many tokens came in so many pieces.
+    /// Records that `tokens` arrived in `chunks` chunks.
     pub fn learn_piece(&self, tokens: u64, pieces: u64) {
         if pieces > 1 {
             raise(&self.piece, tokens.div_ceil(pieces));
         }
     }
 
-    /// Tokens that come at once.
+    /// Tokens per chunk.
     pub fn piece(&self) -> u64 {
         known(&self.piece).unwrap_or(1)
     }
 
-    /// So many bytes of text were so many tokens.
+    /// Records that `bytes` bytes of text contained `tokens` tokens.
     pub fn learn_density(&self, tokens: u64, bytes: u64) {
         if let Some(density) = (tokens * 1_024).checked_div(bytes) {
             raise(&self.density, density);
         }
     }
 
-    /// Tokens that so many bytes of an answer are at most.
+    /// An upper estimate of the tokens in `bytes` bytes of response text.
     pub fn tokens(&self, bytes: u64) -> u64 {
         let density = known(&self.density).unwrap_or(UNSEEN_DENSITY);
         (bytes.saturating_mul(density) / 1_024).min(bytes)
     }
 
-    /// The provider read `tokens` where `counted` were counted here.
+    /// Records that the provider reported `tokens` input tokens where the local estimate was `estimated`.
     pub fn learn_count(&self, tokens: u64, counted: u64) {
         if let Some(count) = (tokens * 1_024).checked_div(counted) {
             raise(&self.count, count.max(1));
@@ -156,20 +156,21 @@ impl Typical {
         }
     }
 
-    /// Tokens of the provider's that `counted` are at most; `unseen` thousandths of them before anything was learned.
+    /// Converts a local input estimate to an upper estimate of the provider's count. Before the first sample, the ratio
+    /// is `default_permille` thousandths.
     pub fn recount(&self, counted: u64, unseen: u64) -> u64 {
         match known(&self.count) {
             Some(count) if self.counted.load(Ordering::Relaxed) == counted => {
                 counted.saturating_mul(count).div_ceil(1_024)
             }
-            // What was counted too much of one request (templates, tools, options) another one need not have.
+            // An overestimate of one request (templates, tools, options) need not apply to another.
             Some(count) => counted.saturating_mul(count).div_ceil(1_024).max(counted),
             None => counted.saturating_mul(unseen).div_ceil(1_000),
         }
     }
 }
 
-/// The largest figure counts, and is forgotten slowly.
+/// Keeps the maximum, and lets it decay slowly.
 fn raise(figure: &AtomicU64, seen: u64) {
     let before = figure.load(Ordering::Relaxed);
     figure.store(seen.max(before - before / 32), Ordering::Relaxed);
@@ -189,7 +190,7 @@ fn place(tokens: u64) -> usize {
     usize::try_from(place).unwrap_or(PLACES).min(PLACES - 1)
 }
 
-/// The longest answer at a place.
+/// The greatest length in a histogram bin.
 fn longest(place: usize) -> u64 {
     let place = place as u64;
     if place < EXACT {

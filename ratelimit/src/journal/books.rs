@@ -1,5 +1,5 @@
-//! What the records so far add up to. Replay fills books from a file; whoever writes the file may keep them along, and
-//! then a checkpoint is a copy of them.
+//! The state that results from applying journal records in order. Replay rebuilds it from a file. The writer may also
+//! maintain it, and a checkpoint is then a copy of it.
 
 use std::mem;
 use std::sync::Arc;
@@ -12,98 +12,98 @@ use crate::ledger::command::LeaseId;
 use crate::ledger::limits::MOST_BATCH_ROWS;
 use crate::ledger::rows::{Row, RowKey};
 
-/// The most places that one hold may take from: far more than budgets that cover one request.
+/// Max funding sources per reservation. Far more than the number of budgets that match one request.
 pub const MOST_PARTS: usize = 64;
 
-/// A session's journal, added up.
+/// The accumulated state of a session's journal.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Books {
     pub(super) opened: Opened,
     pub(super) phase: Phase,
-    /// What finished requests spent.
+    /// Spend of finished requests.
     pub(super) spent: SpentByPlace,
     pub(super) open: OpenHolds,
-    /// What was settled, without what went with batches.
+    /// Settled rows that have not been sent in a batch.
     pub(super) rows: RowsByKey,
-    /// The last batch that was sent, and its rows unless it was answered.
+    /// Sequence number of the last batch sent. `in_flight` holds its rows until it is acknowledged.
     pub(super) sent: u64,
     pub(super) in_flight: RowsByKey,
     pub(super) reported: u64,
 }
 
-/// How far a journal has come.
+/// The lifecycle phase of a journal.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Phase {
-    /// Nothing is known yet.
+    /// No record has been applied.
     #[default]
     Empty,
-    /// This many pieces of its checkpoint are missing.
+    /// This many checkpoint chunks are still missing.
     Restoring(u32),
-    /// It can go on.
+    /// The journal accepts records.
     Open,
-    /// It ended in order.
+    /// The session shut down cleanly.
     Clean,
 }
 
-/// What became of the last batch of a session that the ledger has closed.
+/// The fate of the last batch of a session that the ledger has closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LastBatch {
-    /// It was sent once, and the answer was that there is no such session: its rows are told again.
+    /// The batch was sent once and refused because the session is unknown. Its rows are reported again.
     Refused,
-    /// It was sent more than once: the first copy may have been applied, so its rows are not told twice.
+    /// The batch was sent more than once. The first copy may have been applied, so its rows are not reported again.
     Unknown,
 }
 
-/// A record that can't follow what came before.
+/// A record that is inconsistent with the records before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Disorder {
-    /// The first record is neither an opening nor a checkpoint.
+    /// The first record is neither `Opened` nor a checkpoint.
     NotOpened,
-    /// An opening, or a checkpoint's piece, in a place where none is due.
+    /// An `Opened` or checkpoint record in a journal that is already open.
     OpenedAgain,
-    /// A record amid the pieces of a checkpoint.
+    /// Another record interrupts a checkpoint.
     Unfinished {
-        /// How many pieces were missing.
+        /// The number of missing checkpoint chunks.
         pieces: u32,
     },
-    /// A record after the end.
+    /// A record after `Clean`.
     AfterEnd,
-    /// The hold is open already.
+    /// The reservation is already open.
     HoldTwice {
-        /// Its number.
+        /// The reservation ID.
         hold: u64,
     },
-    /// No such hold is open.
+    /// The reservation is not open.
     NoHold {
-        /// Its number.
+        /// The reservation ID.
         hold: u64,
     },
-    /// A hold of more than [`MOST_PARTS`] parts.
+    /// The reservation has more than `MAX_PARTS` parts.
     TooManyParts {
-        /// Its number.
+        /// The reservation ID.
         hold: u64,
     },
-    /// A batch of rows that were not settled, or were in a batch before.
+    /// The batch has rows that were not settled or were already sent.
     NotSettled {
-        /// Its number.
+        /// The batch's sequence number.
         sequence: u64,
     },
-    /// A batch of more rows than the ledger takes.
+    /// The batch has more rows than the ledger accepts.
     TooManyRows {
-        /// Its number.
+        /// The batch's sequence number.
         sequence: u64,
     },
-    /// Batches are numbered one by one, and answered after they were sent.
+    /// Sequence numbers are not consecutive, or a batch is acknowledged before it was sent.
     Sequence {
-        /// The one that was expected, or the last that could be.
+        /// The expected number, or the highest valid one.
         expected: u64,
-        /// The one that came.
+        /// The number in the record.
         got: u64,
     },
 }
 
 impl Books {
-    /// Adds a record. After an error nothing was changed, unless in the midst of a checkpoint.
+    /// Applies a record. An error leaves the state unchanged, except in the middle of a checkpoint.
     pub fn apply(&mut self, record: Record<'_>) -> Result<(), Disorder> {
         self.expect(&record)?;
         match record {
@@ -148,12 +148,12 @@ impl Books {
         Ok(())
     }
 
-    /// What the first file of a new session begins with, as a checkpoint, when the ledger has closed the old one while its
-    /// process goes on (`Wallet::resume`). Rows that were not told are told under the new name, and requests that are
-    /// running end there. What old leases still held was counted as spent when they were closed.
+    /// The initial checkpoint of a new session, for when the ledger has closed the old session of a running process
+    /// (`Wallet::resume`). Unreported rows and running requests move to the new session. The balance of the old leases
+    /// was counted as spent when they were closed.
     ///
-    /// The old file takes no more records once these books were made, and is never settled: whoever writes makes the new
-    /// file and flushes it before the wallet resumes.
+    /// After this call the old file must receive no more records, and it is never settled. The writer must create and
+    /// flush the new file before the wallet resumes.
     #[must_use]
     pub fn resumed(&self, opened: Opened, last: LastBatch) -> Self {
         let rows = match last {
@@ -165,7 +165,7 @@ impl Books {
         Self { opened, phase: Phase::Open, spent, open: self.open.clone(), rows, ..Self::default() }
     }
 
-    /// Everything that a checkpoint has to say.
+    /// The state as checkpoint entries.
     pub fn entries(&self) -> Vec<Entry> {
         let first = [Entry::Opened(self.opened), Entry::Batches { sent: self.sent, reported: self.reported }];
         let spent = in_order(&self.spent).into_iter();
@@ -179,7 +179,7 @@ impl Books {
         first.into_iter().chain(spent).chain(holds).chain(rows).chain(in_flight).collect()
     }
 
-    /// Whether this kind of record may come now.
+    /// Checks that this kind of record is allowed in the current phase.
     fn expect(&self, record: &Record<'_>) -> Result<(), Disorder> {
         match (self.phase, record) {
             (Phase::Empty, Record::Opened(_) | Record::Checkpoint { .. }) => Ok(()),
@@ -200,7 +200,7 @@ impl Books {
         if self.open.contains_key(&hold) {
             return Err(Disorder::HoldTwice { hold });
         }
-        // Most take from each place once.
+        // Most reservations use each source only once.
         let is_joined = |at: usize| parts[..at].iter().all(|part| part.place != parts[at].place);
         let parts = if parts.len() <= MOST_PARTS && (1..parts.len()).all(is_joined) {
             parts
@@ -211,7 +211,7 @@ impl Books {
         Ok(())
     }
 
-    /// What a bucket's name stood for until now, this lease stands for from now on.
+    /// Moves the amounts recorded under a bucket's name to its first lease.
     fn lease(&mut self, bucket: BucketName, lease: LeaseId) {
         let (from, to) = (Place::Bucket(bucket), Place::Lease(lease));
         if let Some(spent) = self.spent.remove(&from) {
@@ -229,7 +229,7 @@ impl Books {
         *spent = spent.plus(part.spent);
     }
 
-    /// Moves the rows of a batch from what is in none to what is in flight.
+    /// Moves the rows of a batch from `rows` to `in_flight`.
     fn send(&mut self, sequence: u64, rows: &[(RowKey, Row)]) -> Result<(), Disorder> {
         let next = self.sent.saturating_add(1);
         if sequence <= self.reported || sequence > next {
@@ -243,7 +243,7 @@ impl Books {
             let known = self.rows.get_key_value(key).map(|(known, _)| Arc::clone(known));
             batch.entry(known.unwrap_or_else(|| Arc::new(key.clone()))).or_default().merge(row);
         }
-        // The same number again: the one before it was refused as too large, and its rows are told in other batches.
+        // A repeated number means that the previous batch was refused as too large. Its rows go into other batches.
         let is_again = sequence < next;
         let mut left = if is_again { self.unsent() } else { mem::take(&mut self.rows) };
         let taken = take_out(&mut left, &batch);
@@ -266,7 +266,7 @@ impl Books {
         Ok(())
     }
 
-    /// All that was settled, if the last batch was not applied.
+    /// All settled rows, assuming that the last batch was not applied.
     fn unsent(&self) -> RowsByKey {
         let mut rows = self.rows.clone();
         merge(&mut rows, &self.in_flight);
@@ -285,7 +285,7 @@ impl Books {
     }
 }
 
-/// `parts` and `more`, one a place. None where there are too many.
+/// Merges `more` into `parts`, with one part per source. `None` if the result has too many parts.
 fn joined(mut parts: Vec<Part>, more: &[Part]) -> Option<Vec<Part>> {
     for one in more {
         match parts.iter_mut().find(|part| part.place == one.place) {

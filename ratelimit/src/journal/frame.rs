@@ -1,51 +1,52 @@
-//! Records as bytes in a file. Each frame's checksum goes on from that of the frame before, and the first from the file's
-//! number: neither a block of an older file nor a frame out of its place can pass for the tail.
+//! The journal's file format. Each frame's checksum continues from the previous frame's, and the first from the file
+//! number. Neither a block of an older file nor a misplaced frame can therefore pass as the tail.
 //!
 //! ```text
 //! header  magic (8) · version (2) · file (8) · checksum (4)
 //! frame   length (4) · checksum (4) · record in postcard
 //! ```
 //!
-//! A length of 0 is the end: room that was made ahead is zeros.
+//! A length of 0 marks the end, because preallocated space is zero-filled.
 //!
-//! A program that is upgraded meets its own old journals: a change to a record gets a new version, and the old one stays
-//! readable, in the way that `wire` describes.
+//! An upgraded node reads its own old journals. A change to a record therefore needs a new version, and the old version
+//! must stay readable, as described in `wire`.
 
 use super::books::Books;
 use super::record::Record;
 use crate::ledger::limits::MOST_BATCH_ROWS;
 use crate::wire::bytes;
 
-/// What a journal begins with.
+/// The first bytes of a journal file.
 pub const MAGIC: [u8; 8] = *b"tolljrnl";
 /// The version that is written, and the only one that is read.
 pub const VERSION: u16 = 1;
-/// No record is longer, but batches and checkpoints: names have bounds, and a hold has few parts.
+/// Max size of a record other than a batch or checkpoint. Names are bounded, and a reservation has few parts.
 pub const MOST_RECORD_BYTES: usize = 16 << 10;
-/// No frame is longer: a batch has the most rows, and a sum is little longer than the longest record in it.
+/// Max size of a frame: a batch with the max number of rows, each at most slightly larger than the largest record.
 pub const MOST_FRAME_BYTES: usize = MOST_BATCH_ROWS * 2 * MOST_RECORD_BYTES;
 
 const ENTRIES_A_PIECE: usize = 256;
 pub(super) const HEADER_BYTES: usize = 8 + 2 + 8 + 4;
 pub(super) const FRAME_HEADER_BYTES: usize = 4 + 4;
 
-/// Turns records into the bytes of one file.
+/// Encodes the records of one file.
 #[derive(Clone, Debug)]
 pub struct Writer {
     chain: u32,
 }
 
-/// A record that is too long to be kept. Nothing was written: what it says must not happen.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// A record exceeds the size limit. Nothing was written, so the action that it describes must not happen.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("journal record of {bytes} bytes exceeds the limit of {most} bytes")]
 pub struct TooLong {
-    /// How long it is.
+    /// The record's size.
     pub bytes: usize,
-    /// How long it may be.
+    /// The size limit.
     pub most: usize,
 }
 
 impl Writer {
-    /// Begins a file. `file` is larger than that of every file that the session, or one before it, wrote.
+    /// Writes the file header. `file` must be greater than the number of every file of this or an earlier session.
     pub fn begin(file: u64, out: &mut Vec<u8>) -> Self {
         let start = out.len();
         out.extend_from_slice(&MAGIC);
@@ -85,7 +86,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Appends what a new file begins with. After an error, the old file goes on.
+    /// Appends the checkpoint that starts a new file. After an error, the old file stays in use.
     pub fn checkpoint(&mut self, books: &Books, out: &mut Vec<u8>) -> Result<(), TooLong> {
         let entries = books.entries();
         let pieces = entries.chunks(ENTRIES_A_PIECE);
@@ -98,15 +99,7 @@ impl Writer {
     }
 }
 
-impl std::fmt::Display for TooLong {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "a journal's record of {} bytes; at most {} are kept", self.bytes, self.most)
-    }
-}
-
-impl std::error::Error for TooLong {}
-
-/// The checksum of `parts` behind everything that `chain` stands for.
+/// The checksum of `parts`, continued from `chain`.
 pub(super) fn checksum(chain: u32, parts: &[&[u8]]) -> u32 {
     let mut hasher = crc32fast::Hasher::new_with_initial(chain);
     for part in parts {

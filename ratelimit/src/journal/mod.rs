@@ -1,24 +1,23 @@
-//! A node's own record of what its wallet promised, so that a restart can give the ledger exactly what is owed: files and
-//! flushing belong to whoever holds the bytes.
+//! A node's write-ahead log of reservations and settlements. After a restart, it lets the node report exactly what it
+//! spent. This module only encodes and decodes; the caller owns the files and flushes them.
 //!
 //! ```text
-//! wallet ─ records ─▶ Writer ─ bytes ─▶ file …crash… file ─▶ replay ─▶ Replayed ─▶ settle_old ─▶ batches in the old name
+//! wallet ─ records ─▶ Writer ─ bytes ─▶ file …crash… file ─▶ replay ─▶ settle_previous_session ─▶ batches
 //! ```
 //!
-//! What whoever writes it must keep to, since replay rests on it:
-//! 1. A record is in the file before what it says counts: `Reserved` and `Extended` before bytes go upstream, `Settled`
-//!    before `Spending::book`. Written is enough against a killed process, flushed against lost power.
-//!    Its parts are named when it is written: a first lease may come between [`Hold::spend`] and its `Settled`, and what stands
-//!    in the bucket's name behind `Leased` is taken for something else.
-//! 2. `Sent` n, with all rows of batch n, is flushed before the batch leaves the node: so nothing is ever told to the ledger
-//!    that a restart forgets. What is still to be told is what was settled without what was sent: beyond these two rules no
-//!    order of threads matters.
-//! 3. One file belongs to one session. A new file begins with a checkpoint and takes over once that is flushed; it has a
-//!    larger number than the one before. So does the first file of a session that goes on for one that was lost, see
-//!    [`Books::resumed`].
-//! 4. A restart flushes the old file before it sends what [`settle_old`] says: killed again, it must read the same.
-//!
-//! [`Hold::spend`]: crate::wallet::Hold::spend
+//! Replay is only correct if the writer follows these rules:
+//! 1. Write a record before it takes effect: `Reserved` and `Extended` before bytes go upstream, `Settled` before
+//!    `PendingSettlement::record`. A write survives a killed process; a flush survives a power loss. Resolve a
+//!    record's sources when writing it: the first lease may arrive between `WalletReservation::spend` and `Settled`,
+//!    and an amount recorded under the bucket's name after `Leased` is misattributed.
+//! 2. Flush `Sent` n, with all rows of batch n, before the batch leaves the node, so that the ledger never receives
+//!    anything that a restart forgets. Unreported rows are the settled rows minus the sent rows, so apart from these
+//!    two rules the order of threads does not matter.
+//! 3. One file belongs to one session. A new file has a greater number than the previous one, starts with a
+//!    checkpoint, and takes over once that is flushed. The same holds for the first file of a session that replaces
+//!    a lost one (see `JournalState::resumed`).
+//! 4. After a restart, flush the old file before sending the batches from `settle_previous_session`, so that a second
+//!    restart reads the same contents.
 
 pub mod books;
 pub mod frame;

@@ -1,4 +1,4 @@
-//! What a journal says, one thing a record. New kinds go to the end: their order is their number in the bytes.
+//! Journal record types. Append new variants at the end, because a variant's position is its encoded tag.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -11,189 +11,189 @@ use crate::ledger::rows::{Row, RowKey};
 use crate::unit::Amount;
 use crate::usage::Usage;
 
-/// Which start of the machine: another one means that what was not flushed is gone. Where a machine has no such id, one
-/// that was never used before says the same.
+/// Identifies one boot of the machine. If it changes, unflushed data may be lost. On a machine without boot IDs, a
+/// fresh random value has the same effect.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BootId(pub [u8; 16]);
 
-/// One record. What is large is borrowed when written and owned when read.
+/// A journal record. Large fields are borrowed when writing and owned when reading.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Record<'a> {
-    /// The session began: the first file's first record.
+    /// The session started. This is the first record of the first file.
     Opened(Opened),
-    /// A request may spend this.
+    /// A request made a reservation.
     Reserved {
-        /// The request's hold: a number that the session uses once.
+        /// The reservation ID, unique within the session.
         hold: u64,
-        /// From where, and how much.
+        /// The amount reserved from each source.
         parts: Cow<'a, [Part]>,
-        /// What the ledger is told if nothing is ever heard of it again.
+        /// The usage to report if the request's outcome is never recorded.
         intent: Cow<'a, Intent>,
     },
-    /// It may spend more.
+    /// A reservation was extended.
     Extended {
-        /// Which one.
+        /// The reservation ID.
         hold: u64,
-        /// How much more.
+        /// The additional amount from each source.
         parts: Cow<'a, [Part]>,
-        /// How much more usage that stands for.
+        /// The additional usage.
         usage: Usage,
-        /// And how much more money.
+        /// The additional cost.
         cost_nano_usd: Amount,
     },
-    /// It ended and did cost this: all of it, not the rest.
+    /// A request finished. The amounts are its totals, not differences from the reservation.
     Settled {
-        /// Which one.
+        /// The reservation ID.
         hold: u64,
-        /// From where, and how much.
+        /// The amount spent from each source.
         parts: Cow<'a, [Part]>,
-        /// Where it is booked, if not where it was meant to be: another backend answered, or in another hour.
+        /// The row key, if it differs from the intent's: another backend responded, or the hour changed.
         key: Option<Cow<'a, RowKey>>,
-        /// What the ledger is told.
+        /// The usage to report to the ledger.
         row: Row,
     },
-    /// It ended and did cost nothing.
+    /// A request ended at no cost.
     Released {
-        /// Which one.
+        /// The reservation ID.
         hold: u64,
     },
-    /// A bucket of which nothing was leased yet has a lease now: what was spent in the bucket's name is the lease's.
+    /// A bucket received its first lease. Amounts recorded under the bucket's name now belong to the lease.
     Leased {
         /// The bucket.
         bucket: Cow<'a, BucketName>,
         /// Its lease.
         lease: LeaseId,
     },
-    /// The ledger answered that a lease is closed: its totals need not be carried on. Else a journal would only ever grow.
+    /// The ledger confirmed that a lease is closed. Its totals can be dropped, which keeps the journal bounded.
     Ended {
         /// The lease.
         lease: LeaseId,
     },
-    /// A batch is about to be sent. The one before it was applied, or refused if it had the same number.
+    /// A batch is about to be sent. The previous batch was applied, or refused if it had the same number.
     Sent {
-        /// Its number.
+        /// The batch's sequence number.
         sequence: u64,
-        /// All of its rows: a part of what was settled and was in no batch yet.
+        /// All rows of the batch: a subset of the settled rows that have not been sent yet.
         rows: Cow<'a, [(RowKey, Row)]>,
     },
-    /// A batch was answered, and so applied.
+    /// The ledger acknowledged a batch as applied.
     Reported {
-        /// Its number.
+        /// The batch's sequence number.
         sequence: u64,
     },
-    /// What the files before said, in as many pieces as it takes: the first records of every file but the first.
+    /// One chunk of the state carried over from earlier files. Every file except the first starts with a checkpoint.
     Checkpoint {
-        /// How many pieces follow.
+        /// The number of chunks that follow.
         pieces_left: u32,
-        /// A part of it.
+        /// The entries of this chunk.
         entries: Vec<Entry>,
     },
-    /// The session ended in order: nothing follows.
+    /// The session shut down cleanly. No record follows.
     Clean,
 }
 
-/// Whose journal it is.
+/// Identifies the session that owns a journal.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Opened {
-    /// The session, as the ledger numbers it.
+    /// The session ID that the ledger assigned.
     pub session: SessionId,
-    /// The run of the node.
+    /// The incarnation of the node's process.
     pub incarnation: u64,
     /// The node.
     pub node: NodeId,
-    /// The machine's start that it was written in.
+    /// The machine boot during which the journal was written.
     pub boot: BootId,
 }
 
-/// What an amount was taken from.
+/// The source that an amount was taken from.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Place {
     /// A lease.
     Lease(LeaseId),
-    /// A bucket of which the session had no lease yet: bounded and shadow budgets don't wait for one. Once
-    /// `Leased` was written, records name the lease.
+    /// A bucket for which the session has no lease yet, because bounded and shadow budgets do not wait for one. Records
+    /// after `Leased` name the lease instead.
     Bucket(BucketName),
 }
 
-/// What one place gives, or gave.
+/// An amount reserved or spent from one source.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Part {
-    /// Which one.
+    /// The source.
     pub place: Place,
-    /// How much.
+    /// The amount.
     pub spent: Spent,
 }
 
-/// An amount, by what pays for it.
+/// An amount, split by how it is funded.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Spent {
-    /// Out of what was leased.
+    /// The part within the lease.
     pub leased: Amount,
-    /// Beyond it.
+    /// The part beyond the lease.
     pub overrun: Amount,
 }
 
-/// What a request is about and the most that it may be.
+/// A request's row key and its maximum usage.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Intent {
-    /// Where it would be booked.
+    /// The row that the request is expected to be recorded in.
     pub key: Arc<RowKey>,
-    /// The most tokens.
+    /// The maximum token usage.
     pub usage: Usage,
-    /// The most money.
+    /// The maximum cost.
     pub cost_nano_usd: Amount,
-    /// The version of the price list that says so.
+    /// The price list version used for the cost.
     pub prices: u32,
 }
 
-/// A hold of which no end is known.
+/// A reservation that has been neither settled nor released.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OpenHold {
-    /// What it holds: one part a place.
+    /// The reserved amounts, one per source.
     pub parts: Vec<Part>,
-    /// What it is about.
+    /// The request's row key and maximum usage.
     pub intent: Intent,
 }
 
-/// One thing that a checkpoint carries over.
+/// One entry of a checkpoint.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Entry {
-    /// Whose journal it is.
+    /// The session that owns the journal.
     Opened(Opened),
-    /// The last batch that was sent, and the last that was answered.
+    /// Batch sequence numbers.
     Batches {
-        /// Sent.
+        /// The last batch sent.
         sent: u64,
-        /// Answered.
+        /// The last batch acknowledged.
         reported: u64,
     },
-    /// What finished requests spent from a place.
+    /// The spend of finished requests from one source.
     Spent(Part),
-    /// A hold without an end.
+    /// An open reservation.
     Hold {
-        /// Its number.
+        /// The reservation ID.
         hold: u64,
-        /// What it is.
+        /// The reservation.
         open: OpenHold,
     },
-    /// A row that was in no batch yet.
+    /// A settled row that has not been sent.
     Row {
-        /// Which row.
+        /// The row key.
         key: RowKey,
-        /// What was added to it.
+        /// The accumulated usage.
         row: Row,
     },
-    /// A row of the last batch that was sent, if that was not answered.
+    /// A row of the last batch, which has not been acknowledged.
     InFlight {
-        /// Which row.
+        /// The row key.
         key: RowKey,
-        /// What was added to it.
+        /// The accumulated usage.
         row: Row,
     },
 }
 
 impl Spent {
-    /// Both, added without overflow.
+    /// Saturating addition.
     #[must_use]
     pub const fn plus(self, other: Self) -> Self {
         Self {
@@ -204,7 +204,7 @@ impl Spent {
 }
 
 impl Intent {
-    /// What the ledger is told of a request that was never heard of again.
+    /// The row to report for a request whose outcome is unknown.
     pub const fn as_unknown(&self) -> Row {
         Row {
             requests: 1,

@@ -1,4 +1,4 @@
-//! Bytes in, state out. A journal is believed up to its first frame that is not whole; what follows is cut, and said.
+//! Rebuilds the journal state from a file. Replay stops at the first damaged frame and reports where and why.
 
 use super::books::{Books, Disorder, Phase};
 use super::frame::{FRAME_HEADER_BYTES, HEADER_BYTES, MAGIC, MOST_FRAME_BYTES, VERSION, checksum};
@@ -6,85 +6,90 @@ use super::record::{BootId, Opened, Record};
 use crate::fault;
 use crate::wire::bytes::{self, Unreadable};
 
-/// What a journal says.
+/// The result of replaying a journal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Replayed {
-    /// All of it, added up.
+    /// The accumulated state.
     pub books: Books,
-    /// The file's number.
+    /// The file number.
     pub file: u64,
-    /// Whether it is sure that nothing was written behind its last record: it was closed in order, or the machine did not
-    /// stop since and every byte is whole.
+    /// Whether no record can be missing from the end: the journal was closed cleanly, or it is undamaged and the
+    /// machine has not rebooted.
     pub complete: bool,
-    /// Where belief ended, if that was before the end.
+    /// Where replay stopped, if before the end of the file.
     pub cut: Option<Cut>,
 }
 
-/// Where a journal is not believed any more.
+/// The point at which a damaged journal was cut off.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cut {
-    /// The start of the frame that is not whole.
+    /// The offset of the damaged frame.
     pub at_byte: usize,
-    /// What is wrong with it.
+    /// What is wrong with the frame.
     pub why: Fault,
 }
 
-/// What is wrong with a frame.
+/// A defect in a frame.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// It ends too early.
+    /// The frame is incomplete.
     Torn {
-        /// How many bytes it should have.
+        /// The expected size in bytes.
         expected: usize,
-        /// How many there are.
+        /// The available bytes.
         got: usize,
     },
-    /// Longer than any frame.
+    /// The frame exceeds the size limit.
     TooLong {
-        /// How long it says it is.
+        /// The declared size.
         bytes: usize,
     },
-    /// Not the bytes that were written here.
+    /// The checksum does not match.
     Checksum,
-    /// The room behind the last frame is not empty.
+    /// The space after the last frame is not zero-filled.
     NotEmpty,
-    /// Whole, but not a record.
+    /// The frame is intact but does not decode as a record.
     Unreadable(Unreadable),
-    /// A record that can't follow what came before.
+    /// The record is inconsistent with earlier records.
     Disorder(Disorder),
 }
 
-/// Bytes that are not a journal of which anything could be believed.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// A journal file that is entirely unusable.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum JournalError {
-    /// Too short for a header: the file was just being made.
+    /// The header is incomplete, because the file was still being created.
+    #[error("truncated journal header: expected {HEADER_BYTES} bytes, got {bytes}")]
     TooShort {
-        /// How long it is.
+        /// The file size.
         bytes: usize,
     },
-    /// It begins like something else.
+    /// The file does not start with the journal's magic bytes.
+    #[error("not a journal: expected magic bytes {MAGIC:02x?}, got {got:02x?}")]
     Magic {
-        /// What it begins with.
+        /// The first bytes of the file.
         got: Vec<u8>,
     },
-    /// A version that this program does not know.
+    /// The format version is not supported.
+    #[error("unsupported journal version {got}, expected {known}")]
     Version {
-        /// The one that is known.
+        /// The supported version.
         known: u16,
-        /// The one that came.
+        /// The file's version.
         got: u16,
     },
-    /// The header is not what was written.
+    /// The header checksum does not match.
+    #[error("journal header checksum mismatch")]
     Header,
-    /// Neither an opening nor a whole checkpoint: what the file before it says still holds.
+    /// The file has neither an `Opened` record nor a complete checkpoint, so the previous file is still valid.
+    #[error("expected an opening record or a checkpoint, got {}", describe_end(.cut.as_ref()))]
     NotBegun {
-        /// What came in its place, if anything did.
+        /// The damaged frame found instead, if any.
         cut: Option<Cut>,
     },
 }
 
-/// Reads the journal of an earlier session. `boot` is the machine's current start: if the journal was written in another
-/// one, what was not flushed is gone without a trace.
+/// Replays the journal of an earlier session. `boot` is the current boot ID. If the journal was written during another
+/// boot, unflushed records may be missing without any sign of damage.
 pub fn replay(input: &[u8], boot: BootId) -> Result<Replayed, JournalError> {
     let (file, mut chain) = header(input)?;
     let mut books = Books::default();
@@ -114,12 +119,12 @@ pub fn replay(input: &[u8], boot: BootId) -> Result<Replayed, JournalError> {
 }
 
 impl Replayed {
-    /// Whose journal it is.
+    /// The session that owns the journal.
     pub const fn opened(&self) -> Opened {
         self.books.opened
     }
 
-    /// Requests of which no end is known: they count as spent in full.
+    /// The number of open reservations. They count as fully spent.
     pub fn open_holds(&self) -> usize {
         self.books.open.len()
     }
@@ -140,18 +145,18 @@ fn header(input: &[u8]) -> Result<(u64, u32), JournalError> {
     if chain.to_le_bytes() != header[18..] {
         return Err(JournalError::Header);
     }
-    let file = header[10..18].try_into().map(u64::from_le_bytes).expect("eight bytes");
+    let file = header[10..18].try_into().map(u64::from_le_bytes).expect("the slice has eight bytes");
     Ok((file, chain))
 }
 
-/// One frame that is whole.
+/// An intact frame.
 struct Frame {
     record: Record<'static>,
     chain: u32,
     bytes: usize,
 }
 
-/// The frame that `input` begins with; none at the end.
+/// Decodes the frame at the start of `input`. `None` at the end of the journal.
 fn frame(input: &[u8], chain: u32) -> Result<Option<Frame>, Fault> {
     if input.iter().take(FRAME_HEADER_BYTES).all(|byte| *byte == 0) {
         return if input.iter().all(|byte| *byte == 0) { Ok(None) } else { Err(Fault::NotEmpty) };
@@ -174,26 +179,9 @@ fn frame(input: &[u8], chain: u32) -> Result<Option<Frame>, Fault> {
     Ok(Some(Frame { record, chain, bytes }))
 }
 
-impl std::fmt::Display for JournalError {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::TooShort { bytes } => {
-                write!(f, "expected a journal's header of {HEADER_BYTES} bytes, {bytes} came")
-            }
-            Self::Magic { got } => write!(f, "expected to begin with {MAGIC:02x?}, {got:02x?} came"),
-            Self::Version { known, got } => {
-                write!(f, "version {got} of a journal is not known; known is {known}")
-            }
-            Self::Header => write!(f, "the header's checksum is another one"),
-            Self::NotBegun { cut: None } => write!(f, "expected an opening or a checkpoint, the end came"),
-            Self::NotBegun { cut: Some(cut) } => {
-                write!(f, "expected an opening or a checkpoint; byte {}: {:?}", cut.at_byte, cut.why)
-            }
-        }
-    }
+fn describe_end(cut: Option<&Cut>) -> String {
+    cut.map_or_else(|| "end of file".to_owned(), |cut| format!("{:?} at byte {}", cut.why, cut.at_byte))
 }
-
-impl std::error::Error for JournalError {}
 
 #[cfg(test)]
 #[path = "replay_test.rs"]

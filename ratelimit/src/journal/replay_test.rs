@@ -341,11 +341,11 @@ fn what_is_not_a_journal_is_refused_with_what_was_expected() {
         bad[at] = byte;
         replay(&bad, BOOT).expect_err("bad").to_string()
     };
-    assert!(with(0, b'x').contains("[78, 6f, 6c, 6c, 6a, 72, 6e, 6c] came"), "{}", with(0, b'x'));
-    assert_eq!(with(8, 2), "version 2 of a journal is not known; known is 1");
-    assert_eq!(with(10, 2), "the header's checksum is another one");
+    assert!(with(0, b'x').contains("got [78, 6f, 6c, 6c, 6a, 72, 6e, 6c]"), "{}", with(0, b'x'));
+    assert_eq!(with(8, 2), "unsupported journal version 2, expected 1");
+    assert_eq!(with(10, 2), "journal header checksum mismatch");
     let none = replay(&written(&[]), BOOT).expect_err("nothing in it").to_string();
-    assert_eq!(none, "expected an opening or a checkpoint, the end came");
+    assert_eq!(none, "expected an opening record or a checkpoint, got end of file");
 }
 
 #[test]

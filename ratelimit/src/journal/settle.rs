@@ -1,17 +1,17 @@
-//! What a restarted node says in the name of its earlier session, so that the ledger knows every request once and gets back
-//! what was not spent.
+//! Builds the batches that a restarted node sends for its previous session, so that the ledger records every request
+//! once and gets back what was not spent.
 //!
-//! A batch of the earlier session may have been applied without its answer, or may still be on its way and arrive after
-//! anything that is said here; and whoever restarts may die on the way and be restarted. All are harmless, because a sequence
-//! number never gets another meaning. With n the last batch that the journal knows:
+//! A batch of the previous session may have been applied without its response arriving, or may still be in transit and
+//! arrive after these batches. The node may also crash again during recovery. All of this is harmless, because a
+//! sequence number always has the same contents. If n is the last batch in the journal:
 //!
 //! ```text
-//! n      its rows alone, if the ledger has not had them
-//! n + 1  nothing: a place for a batch of which the journal's end, if it is lost, may have told
-//! n + 2… all other rows, and what was spent without a lease: the same ones however often this is done
+//! n      only its rows, if the ledger has not applied it
+//! n + 1  empty: stands in for a batch whose record may have been lost with the end of the journal
+//! n + 2… all other rows, and the spend without a lease; identical on every attempt
 //! ```
 //!
-//! What is said about leases depends on what the ledger says of them, and goes along from the first of the last on.
+//! Lease items depend on the ledger's view of the leases. They are added from batch n + 2 onward.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,34 +27,35 @@ use crate::ledger::outcome::{LeaseRecord, Unfinished};
 use crate::ledger::rows::{Row, RowKey};
 use crate::unit::Amount;
 
-/// How much one of the batches holds, of items and of rows.
+/// Max items, and max rows, per recovery batch.
 const MOST_IN_BATCH: usize = 4096;
 const _: () =
-    assert!(MOST_IN_BATCH <= MOST_ITEMS && MOST_IN_BATCH <= MOST_BATCH_ROWS, "the ledger takes them");
+    assert!(MOST_IN_BATCH <= MOST_ITEMS && MOST_IN_BATCH <= MOST_BATCH_ROWS, "exceeds the ledger's limit");
 
-/// What is left to do once the batches are applied: the session is closed.
+/// The step that remains after the batches are applied: closing the session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ending {
     /// The session to close.
     pub session: SessionId,
-    /// What closing it will count as spent, because nothing proves that it was not.
+    /// The amounts that closing will count as spent, because nothing proves that they are unspent.
     pub forfeited: Vec<(LeaseId, Amount)>,
 }
 
-/// The journal is another session's.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The journal belongs to another session.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("expected the journal of session {}, got session {}", .expected.0, .got.0)]
 pub struct WrongSession {
-    /// The session that is to be settled.
+    /// The session to settle.
     pub expected: SessionId,
-    /// The journal's.
+    /// The session in the journal.
     pub got: SessionId,
 }
 
-/// What to send, in this order and each until it is answered, and what then is left to do. `replayed` is none where the
-/// journal is lost: then everything is forfeited.
+/// Returns the batches to send, in order and each until it gets a response, and the close that follows them. `replayed`
+/// is `None` if the journal is lost, in which case everything is forfeited.
 ///
-/// An answer with another number of items than its batch had is the answer to a batch of the earlier session that got there
-/// first; it may have changed leases. Then ask for the session's state again, and settle that.
+/// A response whose item count differs from its batch's belongs to a batch of the previous session that arrived first
+/// and may have changed leases. In that case, fetch the session's state again and repeat the call.
 pub fn settle_old(
     unfinished: &Unfinished,
     replayed: Option<&Replayed>,
@@ -71,13 +72,14 @@ pub fn settle_old(
     let due = unfinished.last_sequence.saturating_add(1);
     let mut pieces = pieces(replayed, due);
     if replayed.cut.is_some() && unfinished.last_sequence > replayed.books.sent {
-        // The ledger had batches whose records are torn off. They carried the rows that the journal takes for untold.
+        // The ledger applied batches whose records were cut off. They carried the rows that the journal lists as
+        // unsent.
         for (rows, _) in &mut pieces {
             rows.clear();
         }
     }
     let last = replayed.books.sent.saturating_add(pieces.len() as u64 - 1);
-    // A ledger that was told more than the journal and an earlier restart can have said shows that the journal's end is missing.
+    // If the ledger has more batches than the journal and an earlier recovery explain, the journal's end is missing.
     let complete = replayed.complete && unfinished.last_sequence <= last;
     let (items, forfeited) = items(unfinished, replayed, complete);
     let left = (replayed.books.sent..).zip(pieces).filter(|(sequence, _)| *sequence >= due);
@@ -86,13 +88,13 @@ pub fn settle_old(
     Ok((batches, Ending { session, forfeited }))
 }
 
-/// The batches that stand before those that leases are told with: n and n + 1.
+/// The number of batches that never carry lease items: n and n + 1.
 const FIXED: u64 = 2;
 
-/// Rows, and what was spent without a lease: the part of a batch that is the same each time.
+/// Rows and spend without a lease: the part of a batch that is identical on every attempt.
 type Piece = (Vec<(RowKey, Row)>, Vec<Item>);
 
-/// What the batches from n on say, but for leases.
+/// The contents of batches n and later, without lease items.
 fn pieces(replayed: &Replayed, due: u64) -> Vec<Piece> {
     let books = &replayed.books;
     let told = |rows: Vec<(&Arc<RowKey>, &Row)>| {
@@ -122,12 +124,12 @@ fn pieces(replayed: &Replayed, due: u64) -> Vec<Piece> {
     }
 }
 
-/// The pieces that are left, and with those from `first` on what is to be said about leases, in as many batches as it takes.
+/// Builds the remaining batches. Lease items go into those numbered `first` or later, and into extra batches if needed.
 fn numbered(session: SessionId, first: u64, left: Vec<(u64, Piece)>, leases: Vec<Item>) -> Vec<Batch> {
     let mut leases = leases.into_iter().peekable();
     let mut batches: Vec<Batch> = Vec::new();
     for (sequence, (rows, named)) in left {
-        // Leases before names: a name then stands for a lease of its own.
+        // Lease items come first, so that an item that names a bucket gets a lease of its own.
         let most = if sequence < first { 0 } else { MOST_IN_BATCH };
         let items = leases.by_ref().take(most).chain(named).collect();
         batches.push(Batch { session, sequence, items, rows });
@@ -141,7 +143,7 @@ fn numbered(session: SessionId, first: u64, left: Vec<(u64, Piece)>, leases: Vec
     batches
 }
 
-/// What finished requests spent, and open ones may have, from each place.
+/// Spend by source, counting open reservations as fully spent.
 fn spent(replayed: &Replayed) -> BTreeMap<Place, Spent> {
     let settled = replayed.books.spent.iter().map(|(place, spent)| (place.clone(), *spent));
     let mut spent: BTreeMap<Place, Spent> = settled.collect();
@@ -155,7 +157,7 @@ fn spent(replayed: &Replayed) -> BTreeMap<Place, Spent> {
     spent
 }
 
-/// What is to be said about each lease, and what nothing proves.
+/// The items to report for the leases, and the amounts to forfeit.
 fn items(
     unfinished: &Unfinished,
     replayed: &Replayed,
@@ -177,11 +179,11 @@ fn items(
             forfeited.extend(rest(&known));
         }
     }
-    // Leases that the ledger does not name are closed there.
+    // Leases that the ledger does not list are already closed.
     (items, forfeited)
 }
 
-/// What was spent before there was a lease: which one it is, is for the ledger to find.
+/// An item for spend that preceded the first lease. The ledger resolves the bucket name to a lease.
 fn without_lease(bucket: BucketName, spent: Spent) -> Item {
     let none = LeaseId { slot: 0, generation: 0 };
     let overrun = spent.leased.saturating_add(spent.overrun);
@@ -189,7 +191,7 @@ fn without_lease(bucket: BucketName, spent: Spent) -> Item {
     item(Target::Current(bucket), total, Keep::Close)
 }
 
-/// The totals to tell of a lease: never less than the ledger knows. What passes the lease is overrun.
+/// The totals to report for a lease, never less than the ledger already has. Spend beyond the lease is overrun.
 fn told(record: &LeaseRecord, journal: Spent) -> LeaseRecord {
     let room = record.granted.saturating_sub(record.returned);
     let settled = journal.leased.min(room);
@@ -197,7 +199,7 @@ fn told(record: &LeaseRecord, journal: Spent) -> LeaseRecord {
     LeaseRecord { settled: settled.max(record.settled), overrun: overrun.max(record.overrun), ..*record }
 }
 
-/// What is neither spent nor given back.
+/// The amount that is neither spent nor returned.
 fn rest(record: &LeaseRecord) -> Option<(LeaseId, Amount)> {
     let rest = record.granted.saturating_sub(record.settled).saturating_sub(record.returned);
     (rest > 0).then_some((record.lease, rest))
@@ -207,14 +209,6 @@ const fn item(target: Target, total: LeaseRecord, keep: Keep) -> Item {
     let LeaseRecord { settled, overrun, returned, .. } = total;
     Item { target, want: 0, need: 0, settled, overrun, returned, idle: 0, keep }
 }
-
-impl std::fmt::Display for WrongSession {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "expected the journal of session {}, that of {} came", self.expected.0, self.got.0)
-    }
-}
-
-impl std::error::Error for WrongSession {}
 
 #[cfg(test)]
 #[path = "settle_test.rs"]

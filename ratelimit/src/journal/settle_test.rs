@@ -437,5 +437,5 @@ fn a_journal_of_another_session_is_refused() {
     let replayed = replayed(&[], BOOT);
     let state = Unfinished { session: SessionId(4), ..Ledger::new().state };
     let refused = settle_old(&state, Some(&replayed)).expect_err("another's");
-    assert_eq!(refused.to_string(), "expected the journal of session 4, that of 3 came");
+    assert_eq!(refused.to_string(), "expected the journal of session 4, got session 3");
 }

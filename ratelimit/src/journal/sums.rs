@@ -1,5 +1,5 @@
-//! Rows summed by key, and a batch taken out of them again. What is still to be told is a difference of sums: it hangs on
-//! what was settled and what was sent, and on no order of the threads that did it.
+//! Sums rows by key and subtracts batches from the sums. The unreported usage is a difference of sums, so it does not
+//! depend on the order in which threads settle and send.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -10,32 +10,32 @@ use hashbrown::HashMap;
 use super::record::{OpenHold, Place, Spent};
 use crate::ledger::rows::{Row, RowKey, Rows};
 
-/// Every request looks its row up, and what it took from: order is had only where it is asked for, see [`in_order`].
+/// Hash maps, because every request looks up its row and its sources. Use `sorted` where order matters.
 pub(super) type RowsByKey = HashMap<Arc<RowKey>, Row, FixedState>;
-/// What was spent from each place.
+/// Spend by funding source.
 pub(super) type SpentByPlace = HashMap<Place, Spent, FixedState>;
 
-/// Holds of which no end is known, by their numbers.
+/// Open reservations by ID.
 pub(super) type OpenHolds = HashMap<u64, OpenHold, FixedState>;
 
-/// Adds rows.
+/// Adds `rows` to `into`.
 pub(super) fn merge<'a>(into: &mut RowsByKey, rows: impl IntoIterator<Item = (&'a Arc<RowKey>, &'a Row)>) {
     for (key, row) in rows {
         into.entry_ref(key).or_default().merge(row);
     }
 }
 
-/// What a table has by the order of its keys, which is the same in every run.
+/// The entries of a map sorted by key, which is deterministic.
 pub(super) fn in_order<K: Ord, V>(table: &HashMap<K, V, FixedState>) -> Vec<(&K, &V)> {
     let mut all: Vec<_> = table.iter().collect();
     all.sort_unstable_by_key(|(key, _)| *key);
     all
 }
 
-/// Takes a batch out of `rows`. None, and nothing is changed, where it has what they have not.
+/// Subtracts a batch from `rows`. Returns `None` and changes nothing if the batch contains more than `rows`.
 ///
-/// A wallet of very many rows sums those of an hour as [`Rows::OTHER`]. Whose they were is not known then: until all of the
-/// hour is told, only the hour's sum is kept here as well.
+/// A wallet with too many rows merges an hour's rows into [`Rows::OTHER`], which loses their keys. Until that hour is
+/// fully reported, only its total is kept here too.
 pub(super) fn take_out(rows: &mut RowsByKey, batch: &RowsByKey) -> Option<()> {
     let hours: BTreeSet<u32> = batch.keys().map(|key| key.hour).collect();
     let is_summed = |hour: &u32| rows.contains_key(&other(*hour)) || batch.contains_key(&other(*hour));

@@ -1,4 +1,5 @@
-//! Operators' entries: credits to buckets, corrections to rows. They stand beside what was booked; nothing is edited.
+//! Operator adjustments: credits to buckets and corrections to rows. They are stored alongside the recorded usage,
+//! which is never edited.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry::{Occupied, Vacant};
@@ -14,7 +15,7 @@ use crate::time::Timestamp;
 use crate::unit::MOST_AMOUNT;
 
 impl Ledger {
-    /// Books an entry, whole or not at all. An id that was booked already changes nothing.
+    /// Applies an adjustment atomically. An ID that was already applied is ignored.
     pub(super) fn adjust(&mut self, entry: &Adjustment, nudges: &mut Vec<Nudge>) -> Outcome {
         if self.adjustments.iter().any(|booked| booked.entry.id == entry.id) {
             return Outcome::Done;
@@ -23,7 +24,7 @@ impl Ledger {
             return Outcome::Rejected(rejected);
         }
         for change in &entry.buckets {
-            // Checked above: the bucket is there, or can be opened.
+            // Validated above: the bucket exists or can be opened.
             let Ok(slot) = self.adjusted_bucket(change) else { continue };
             self.owe(slot, 0);
             self.buckets[slot].adjusted += change.amount;
@@ -57,7 +58,7 @@ impl Ledger {
         }
         let changes = entry.buckets.len() + entry.rows.len();
         if changes == 0 || changes > MOST_ADJUSTED {
-            return Err(Rejected::invalid("buckets", format!("1 to {MOST_ADJUSTED} changes, rows included")));
+            return Err(Rejected::invalid("buckets", format!("1 to {MOST_ADJUSTED} changes, including rows")));
         }
         let too_long = |(key, _): &&(RowKey, _)| {
             [&key.consumer, &key.model, &key.backend].iter().any(|name| name.len() > MOST_KEY_BYTES)
@@ -84,13 +85,13 @@ impl Ledger {
             };
             *sum += i128::from(change.amount);
             if sum.unsigned_abs() > u128::from(MOST_AMOUNT) {
-                return Err(Rejected::invalid("buckets.amount", format!("at most {MOST_AMOUNT} in all")));
+                return Err(Rejected::invalid("buckets.amount", format!("at most {MOST_AMOUNT} in total")));
             }
         }
         Ok(())
     }
 
-    /// The start of its window, and what was adjusted so far; none where the bucket is to be opened.
+    /// Returns the start of the bucket's window and its adjustments so far, or `None` for a bucket that must be opened.
     fn check_bucket(&self, change: &BucketAdjustment) -> Result<(Timestamp, Option<i64>), Rejected> {
         let budget = change.bucket.budget;
         if change.bucket.key.0.len() > MOST_KEY_BYTES {
@@ -102,7 +103,7 @@ impl Ledger {
         match self.index.find(sought, &self.buckets) {
             Some(slot) => Ok((start, Some(self.buckets[slot].adjusted))),
             None if start == current => Ok((start, None)),
-            None => Err(Rejected::invalid("buckets.window", "the current window's start, or an open one's")),
+            None => Err(Rejected::invalid("buckets.window", "the start of a current or open window")),
         }
     }
 

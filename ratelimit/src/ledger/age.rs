@@ -1,5 +1,5 @@
-//! What time does: windows close, silent sessions are fenced, debts move on, old rows fold. Nothing here makes anything
-//! free that somebody may have spent.
+//! Time-driven maintenance: closes windows, fences unresponsive sessions, carries debts forward and rolls up old rows.
+//! It never frees an amount that a node may have spent.
 
 use super::Ledger;
 use super::lease::NONE;
@@ -8,8 +8,8 @@ use super::outcome::{Nudge, Outcome};
 use super::rows::Retention;
 use crate::time::{DAY_MS, Timestamp};
 
-/// What a fenced session holds of a window that is over is forfeited after this long: its node may come back with the
-/// truth, and a window's books should close some day.
+/// A fenced session's leases are forfeited this long after their window ends. The node may still return with exact
+/// usage, but the window must close eventually.
 const LATE_AFTER_MS: u64 = 7 * DAY_MS;
 
 impl Ledger {
@@ -23,7 +23,7 @@ impl Ledger {
         Outcome::Done
     }
 
-    /// Buckets to look at now. They are due no more: who looks at one says when to look again.
+    /// Removes and returns the buckets that are due for a check. Each check schedules the next one.
     fn take_due(&mut self) -> Vec<u32> {
         let mut due = Vec::new();
         while due.len() < MOST_CLOSED_A_TICK {
@@ -39,7 +39,8 @@ impl Ledger {
             self.buckets[*slot].due = Timestamp::NEVER;
         }
         for slot in &due {
-            // Until somebody wants another look: a member that starts from a snapshot must not look where others do not.
+            // Clear the stored time too, so that a member restored from a snapshot checks the same buckets as the
+            // others.
             self.buckets[*slot].due = Timestamp::NEVER;
         }
         due
@@ -53,11 +54,11 @@ impl Ledger {
             return;
         }
         if bucket.window.end > now {
-            // A rolling bucket that somebody took a lease of since.
+            // A rolling bucket that has been leased from since the check was scheduled.
             self.tell_denied(slot, nudges);
             return;
         }
-        // Its holders have still to settle. Those that are gone are not waited for beyond all patience.
+        // The holders have yet to settle. Unresponsive ones are waited for only up to `FORFEIT_AFTER_MS`.
         let late = now.since(bucket.window.end) >= LATE_AFTER_MS;
         if late {
             let gone: Vec<u32> = self

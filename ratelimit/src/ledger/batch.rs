@@ -1,5 +1,5 @@
-//! A batch: what one session says, applied once. The sequence is checked first, and the answer kept, so that a batch that is
-//! sent again after a lost answer or a new leader changes nothing and learns what the first one did.
+//! Applies a session's batch exactly once. The sequence number is checked first and the response is stored, so a batch
+//! that is resent after a lost response or a leader change has no effect and gets the original response.
 
 use super::Ledger;
 use super::command::{Batch, Item, Keep, LeaseId, SessionId, Target};
@@ -24,8 +24,8 @@ impl Ledger {
             return answer(BatchVerdict::NoSession, Vec::new());
         };
         if session.standing == Standing::Forgotten {
-            // Its process lives, and takes what it has to tell along to another session. Nothing of this one, such as a
-            // second copy of this batch, may be taken beside that.
+            // The process is alive and will move its unreported usage to a new session. Remove this session, so that
+            // nothing more of it, such as a second copy of this batch, is applied as well.
             self.sessions.remove(&batch.session);
             return answer(BatchVerdict::NoSession, Vec::new());
         }
@@ -37,7 +37,8 @@ impl Ledger {
             };
         }
 
-        // The number is used up either way: two batches of one number could get each other's answer.
+        // The sequence number is consumed either way. Otherwise two batches could share it and get each other's
+        // response.
         let (verdict, items) = if batch.items.len() > MOST_ITEMS || batch.rows.len() > MOST_BATCH_ROWS {
             (BatchVerdict::TooLarge, Vec::new())
         } else {
@@ -59,7 +60,7 @@ impl Ledger {
         answer
     }
 
-    /// One item is taken whole or not at all.
+    /// Applies one item atomically.
     fn item(&mut self, session: SessionId, item: &Item, nudges: &mut Vec<Nudge>) -> ItemAnswer {
         let slot = match self.resolve(session, item) {
             Ok(slot) => slot,
@@ -81,7 +82,7 @@ impl Ledger {
         answer
     }
 
-    /// The lease that an item is about: one that is known, or a new one. Nothing is opened for what can't be.
+    /// Finds or creates the lease that an item refers to. Nothing is created for an invalid item.
     fn resolve(&mut self, session: SessionId, item: &Item) -> Result<u32, Rejected> {
         let bucket = match &item.target {
             Target::Lease(id) => {
@@ -115,7 +116,7 @@ impl Ledger {
         if lease.session == session { Ok(id.slot) } else { Err(Rejected::NotYours) }
     }
 
-    /// Totals only grow, and pay for no more than was granted.
+    /// Checks that totals only grow and do not exceed what was granted.
     fn check_totals(&self, slot: u32, item: &Item) -> Result<(), Rejected> {
         let lease = &self.leases[slot];
         for (field, got, before) in
@@ -133,7 +134,7 @@ impl Ledger {
         check_overrun(lease.overrun, item.overrun)
     }
 
-    /// Books what the totals say beyond what they said before.
+    /// Records the increase of the item's totals over the stored ones.
     fn absorb(&mut self, slot: u32, item: &Item) {
         self.mint(self.leases[slot].bucket);
         let lease = &self.leases[slot];
@@ -157,7 +158,8 @@ impl Ledger {
         }
     }
 
-    /// To be done before anything is booked as spent: a rolling window that was full until now made nothing free meanwhile.
+    /// Refills a rolling bucket up to now. Call this before recording spend, because a bucket that was full gained
+    /// nothing in the meantime.
     pub(super) fn mint(&mut self, bucket: u32) {
         if self.borrower().is_some() {
             return self.refill(bucket);
@@ -168,13 +170,13 @@ impl Ledger {
         }
     }
 
-    /// What is neither spent nor leased of a bucket.
+    /// The part of a bucket that is neither spent nor leased.
     pub(super) fn free(&self, slot: u32) -> i128 {
         let bucket = &self.buckets[slot];
         self.budgets.get(&bucket.budget).map_or(0, |entry| bucket.free(&entry.budget))
     }
 
-    /// Unspent value becomes free again.
+    /// Moves an unspent amount from a lease back to its bucket.
     pub(super) fn give_back(&mut self, slot: u32, amount: Amount) {
         let lease = &mut self.leases[slot];
         lease.returned += amount;
@@ -185,7 +187,7 @@ impl Ledger {
         }
     }
 
-    /// Leased value becomes spent.
+    /// Moves a leased amount to spent.
     pub(super) fn spend(&mut self, slot: u32, amount: Amount) {
         let lease = &mut self.leases[slot];
         lease.settled += amount;
@@ -196,7 +198,7 @@ impl Ledger {
     }
 }
 
-/// Of a new lease nothing can have been spent; of an allowance before it, it can.
+/// A new lease cannot have settled or returned anything, but it can have overrun from an allowance.
 fn check_new(item: &Item) -> Result<(), Rejected> {
     match item.settled.max(item.returned) {
         0 => check_overrun(0, item.overrun),

@@ -1,4 +1,4 @@
-//! One budget for one key in one window: how much was spent, how much is out on leases, how much is free.
+//! A bucket: the spent, leased and free amounts of one budget for one key in one window.
 
 use serde::{Deserialize, Serialize};
 
@@ -9,27 +9,27 @@ use crate::time::{Span, Timestamp};
 use crate::unit::{Amount, MOST_AMOUNT};
 use crate::window::{Window, rolling};
 
-/// A bucket. `spent + outstanding + free = allowed`, where `allowed` is the limit and what operators added to it.
+/// Invariant: `spent + outstanding + free = allowed`, where `allowed` is the limit plus adjustments.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Bucket {
     pub(crate) budget: BudgetId,
     pub(crate) key: Key,
     pub(crate) window: Span,
-    /// When it may be closed: its window's end, or when a rolling one will be full.
+    /// When the bucket may be closed: at its window's end, or when a rolling bucket is full again.
     pub(crate) due: Timestamp,
     pub(crate) spent: Amount,
     pub(crate) outstanding: Amount,
-    /// What operators added, or took.
+    /// Net operator adjustments.
     pub(crate) adjusted: i64,
-    /// For rolling windows; and in a region's ledger, where it is what the world has lent.
+    /// Set for rolling windows, and in a regional ledger, where it holds what the global ledger has lent.
     pub(crate) minted: Option<Box<Minted>>,
     pub(crate) first_lease: u32,
     pub(crate) leases: u32,
-    /// How many of them were refused something.
+    /// The number of leases whose last request was denied.
     pub(crate) denied: u32,
 }
 
-/// What a rolling window has made free since the bucket began.
+/// The total that a rolling window has refilled since the bucket was opened.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Minted {
     pub(crate) total: Amount,
@@ -60,13 +60,13 @@ impl Bucket {
         }
     }
 
-    /// All that may be spent and leased.
+    /// The total that may be spent or leased.
     pub(crate) fn allowed(&self, rule: &Budget) -> i128 {
         let base = self.minted.as_ref().map_or(rule.limit, |minted| minted.total);
         i128::from(base) + i128::from(self.adjusted)
     }
 
-    /// What may still be granted. Below zero after a limit was lowered, an overrun, or a debit by an operator.
+    /// The amount that can still be granted. Negative after a lowered limit, an overrun or an operator's debit.
     pub(crate) fn free(&self, rule: &Budget) -> i128 {
         self.allowed(rule) - i128::from(self.spent) - i128::from(self.outstanding)
     }
@@ -75,20 +75,20 @@ impl Bucket {
         BucketName { budget: self.budget, key: self.key.clone() }
     }
 
-    /// What may be granted where so much is free.
+    /// The amount that may be granted, given `free`.
     pub(crate) fn grantable(&self, free: i128) -> Amount {
-        // Past the largest amount nothing is granted: sums stay within what an `Amount` holds.
+        // Never grant beyond `MAX_AMOUNT`, so that sums fit in an `Amount`.
         let room = i128::from(MOST_AMOUNT) - i128::from(self.spent) - i128::from(self.outstanding);
         Amount::try_from(free.min(room)).unwrap_or(0)
     }
 
-    /// The most that it ever has to give. A rolling window makes good for what was taken from it.
+    /// The most that the bucket can ever hold. Debits do not count for a rolling window, which refills them.
     pub(crate) fn most(&self, rule: &Budget) -> Amount {
         let adjusted = if self.minted.is_some() { self.adjusted.max(0) } else { self.adjusted };
         Amount::try_from(i128::from(most_at_once(rule)) + i128::from(adjusted)).unwrap_or(0)
     }
 
-    /// Takes away what a rolling window holds beyond a burst that was lowered by `less`.
+    /// Removes what a rolling bucket holds beyond its burst, after the burst was lowered by `less`.
     pub(crate) fn shrink(&mut self, rule: &Budget, less: Amount) {
         let held = self.free(rule) + i128::from(self.outstanding);
         let beyond = Amount::try_from(held - i128::from(most_at_once(rule))).unwrap_or(0);
@@ -97,7 +97,7 @@ impl Bucket {
         }
     }
 
-    /// Makes free what a rolling window owes since it was last looked at.
+    /// Refills a rolling bucket for the time since its last refill.
     pub(crate) fn mint(&mut self, entry: &Entry, now: Timestamp) {
         let rule = &entry.budget;
         let Window::Rolling(rolling) = &rule.window else { return };
@@ -109,18 +109,18 @@ impl Bucket {
         minted.total = minted.total.saturating_add(fresh);
     }
 
-    /// What it lacks to be whole, if all that is out came back.
+    /// The amount by which the bucket would fall short of full if all leases were returned.
     pub(crate) fn missing(&self, rule: &Budget) -> Amount {
         let missing = i128::from(most_at_once(rule)) - self.free(rule) - i128::from(self.outstanding);
         Amount::try_from(missing).unwrap_or(0)
     }
 
-    /// When it is whole again, if nothing more is spent.
+    /// When the bucket is full again, if nothing more is spent.
     pub(crate) fn whole(&self, rule: &Budget, now: Timestamp) -> Timestamp {
         self.when(rule, now, self.missing(rule))
     }
 
-    /// When a rolling window will have made `missing` free; the window's end for others.
+    /// When a rolling window will have refilled `missing`. For other windows, the end of the window.
     pub(crate) fn when(&self, rule: &Budget, now: Timestamp, missing: Amount) -> Timestamp {
         match (&rule.window, &self.minted) {
             (Window::Rolling(rolling), Some(minted)) => rolling.when(rule.limit, &minted.state, now, missing),
@@ -129,7 +129,7 @@ impl Bucket {
     }
 }
 
-/// The most that a bucket has without an operator's help.
+/// A bucket's capacity without adjustments.
 pub(crate) fn most_at_once(rule: &Budget) -> Amount {
     match &rule.window {
         Window::Rolling(rolling) => rolling.burst,

@@ -1,4 +1,4 @@
-//! What the replicated ledger is told. Each command is one decision of somebody: an operator, a node, or time.
+//! Commands of the replicated ledger. Each comes from an operator, a node or the clock.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,149 +8,148 @@ use crate::budget::{BucketName, Budget};
 use crate::time::Timestamp;
 use crate::unit::Amount;
 
-/// A node's number in the cluster, never used again.
+/// A node's ID in the cluster. IDs are never reused.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct NodeId(pub u64);
 
-/// One run of a node's process, as the ledger numbers it. Leases belong to a session.
+/// Identifies one run of a node's process. The ledger assigns it, and every lease belongs to a session.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct SessionId(pub u32);
 
-/// Names a lease: its place, and how often that place was used before.
+/// Identifies a lease by slot and generation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct LeaseId {
-    /// Its place in the ledger.
+    /// The lease's slot in the ledger.
     pub slot: u32,
-    /// Tells it from earlier leases in the same place.
+    /// Distinguishes the lease from earlier leases in the same slot.
     pub generation: u32,
 }
 
 /// One entry of the replicated log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
-    /// Makes a budget, or changes the one of that name. Unit and window of a budget with spend can't change: make another.
+    /// Creates a budget, or updates the one with the same name. Its unit, `per` and kind of window cannot change.
     SetBudget(Box<Budget>),
-    /// Takes a budget away. Its leases end as they come back; its history stays.
+    /// Deletes a budget. Its leases end as they are returned, and its history is kept.
     DeleteBudget {
         /// The budget's name.
         name: String,
     },
-    /// Adds boundaries to a calendar that is running out.
+    /// Appends window boundaries to a calendar that is running out.
     ExtendCalendar {
         /// The budget's name.
         name: String,
-        /// Later than those that are known, in order.
+        /// Ascending, and later than the known boundaries.
         boundaries: Vec<Timestamp>,
     },
-    /// A node's process has started. Asked twice, the same session is named. All earlier runs of the node have ended: what
-    /// still comes of them is settled, and they are granted nothing.
+    /// Opens a session for a node process that has started. Repeating the command returns the same session. The node's
+    /// earlier sessions can still settle but get no more grants.
     OpenSession {
-        /// Which node.
+        /// The node.
         node: NodeId,
-        /// Which run of it: larger than all before.
+        /// Identifies the process. Must be greater than all earlier incarnations of the node.
         incarnation: u64,
     },
-    /// The batches of any number of nodes, in one entry.
+    /// Batches from any number of nodes.
     Batches(Vec<Batch>),
-    /// A session has nothing more to say: what its leases still hold is forfeited, counted as spent.
+    /// Closes a session. The balance of its leases is forfeited, which counts it as spent.
     CloseSession {
         /// The session.
         session: SessionId,
     },
-    /// A node never comes back: what its leases hold is forfeited, counted as spent. Should it come back after all, its next
-    /// run finds these sessions among the earlier ones, so that the rows in their journals are not lost.
+    /// Forfeits the leases of a node that is gone for good. If the node does return, its next process is told about
+    /// these sessions, so that the rows in their journals are not lost.
     ForgetNode {
         /// The node.
         node: NodeId,
     },
-    /// An operator's entry: credits to buckets, corrections to rows. It stands beside what was booked, never in its place.
+    /// Applies an operator's credits to buckets and corrections to rows. Recorded usage is not overwritten.
     Adjust(Box<Adjustment>),
-    /// Time has passed: windows close, silent sessions are fenced, old rows fold.
+    /// Advances time: closes windows, fences unresponsive sessions and rolls up old rows.
     Tick,
-    /// About regions. Since data format 3.
+    /// A command for regional groups and reserves. Since data format 3.
     Region(Box<RegionCommand>),
 }
 
-/// What one session has to say. Applied once: a sequence number that was seen already gets the same answer again.
+/// One report from a session. A batch is applied once; repeating its sequence number returns the same response.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Batch {
-    /// Whose.
+    /// The sender.
     pub session: SessionId,
-    /// One more than the session's last one; its first is 1.
+    /// Starts at 1 and increases by one with each batch.
     pub sequence: u64,
-    /// About leases.
+    /// Lease updates and requests.
     pub items: Vec<Item>,
-    /// What finished requests did cost, summed by row since the last batch.
+    /// Usage of the requests that finished since the last batch, summed by row.
     pub rows: Vec<(RowKey, Row)>,
 }
 
-/// What a node has to say about one lease. Amounts are totals since the lease began, so that saying them twice changes
-/// nothing.
+/// A node's update for one lease. Amounts are totals since the lease began, so repeating them has no effect.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Item {
-    /// Which one.
+    /// The lease.
     pub target: Target,
-    /// How much more than it was granted so far it would like.
+    /// The additional amount that the node would like.
     pub want: Amount,
-    /// The least that helps the requests that wait for it; 0 if none waits.
+    /// The smallest grant that unblocks a waiting request, or 0 if none is waiting.
     pub need: Amount,
     /// Spent from the lease.
     pub settled: Amount,
-    /// Spent beyond it: shadow budgets, bounded ones, and answers that cost more than could be held.
+    /// Spent beyond the lease: by shadow or bounded budgets, or by responses that cost more than could be reserved.
     pub overrun: Amount,
-    /// Given back unspent.
+    /// Returned unspent.
     pub returned: Amount,
-    /// Of what it was granted, neither spent nor held by a request just now. Not a total, and only of use to tell a request
-    /// that is larger than its bucket from one that has to wait.
+    /// The amount currently neither spent nor reserved. Not a total. It is only used to distinguish a request that is
+    /// larger than its bucket from one that has to wait.
     pub idle: Amount,
-    /// Whether the node goes on with it.
+    /// Whether the lease stays open.
     pub keep: Keep,
 }
 
-/// Which lease an item is about.
+/// The lease that an item refers to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Target {
-    /// A new lease of this bucket, in the window that is current. Said with [`Keep::Close`], it ends at once, and only what
-    /// was spent without a lease is booked: leases that the session has already are not touched.
+    /// A new lease on this bucket in the current window. With [`Keep::Close`], the item only records spend without a
+    /// lease; the new lease ends immediately and the session's other leases are not affected.
     Current(BucketName),
-    /// The same for the window after the current one, so that its start costs nobody a round trip.
+    /// A new lease in the next window, so that the start of that window costs no round trip.
     Next(BucketName),
-    /// A lease that is known.
+    /// An existing lease.
     Lease(LeaseId),
 }
 
-/// Whether a node goes on with a lease.
+/// Whether a node keeps a lease open.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Keep {
-    /// It does.
+    /// The lease stays open.
     #[default]
     Open,
-    /// Settled and returned are its last words: what is left over is given back, and nothing is granted.
+    /// The totals are final. The remainder is returned and nothing is granted.
     Close,
 }
 
-/// An operator's entry.
+/// An operator's adjustment to buckets and rows.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Adjustment {
-    /// Chosen by the operator's tool; the same id is booked once.
+    /// An idempotency key chosen by the client. Each ID is applied once.
     pub id: String,
-    /// Who says so.
+    /// The operator's name.
     pub by: String,
-    /// Why.
+    /// The reason for the adjustment.
     pub reason: String,
-    /// Changes to what buckets have.
+    /// Changes to bucket balances.
     pub buckets: Vec<BucketAdjustment>,
-    /// Changes to what rows say.
+    /// Corrections to usage rows.
     pub rows: Vec<(RowKey, Change)>,
 }
 
-/// A change to what one bucket has.
+/// A change to one bucket's balance.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BucketAdjustment {
-    /// Which one.
+    /// The bucket.
     pub bucket: BucketName,
-    /// The start of its window; none for the current one.
+    /// The start of the window. `None` means the current window.
     pub window: Option<Timestamp>,
-    /// More to spend, or less.
+    /// Positive for a credit, negative for a debit.
     pub amount: i64,
 }

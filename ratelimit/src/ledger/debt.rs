@@ -1,6 +1,6 @@
-//! What was spent beyond leases. As far as a bucket can pay for it, it is spent like anything else; what it can't pay for is
-//! a debt, which the next window pays. A debt is never forgiven, and nobody is fined for what was allowed when it was spent:
-//! neither a limit that is lowered later makes one, nor what a shadow budget counted.
+//! Overruns and debts. An overrun is spend beyond a lease. The part that the bucket can pay for is ordinary spend, and
+//! the rest is a debt that the next window pays. Debts are never forgiven. Spend that was allowed at the time never
+//! becomes a debt, so neither lowering a limit nor a shadow budget creates one.
 
 use super::Ledger;
 use super::index::Sought;
@@ -9,8 +9,8 @@ use crate::fault::{self, Fault};
 use crate::unit::{Amount, MOST_AMOUNT};
 
 impl Ledger {
-    /// Spent without having been leased: it is booked all the same, if need be as a debt.
-    /// What no bucket can count is as much as it can: a provider's absurd figure does not keep the rest from being told.
+    /// Records spend beyond a lease, as a debt if necessary. The amount is capped at what a bucket can count, so that
+    /// an absurd number from a provider does not block the rest of the report.
     pub(super) fn overrun(&mut self, slot: u32, amount: Amount) {
         if fault::planted(Fault::OverrunForgotten) {
             return;
@@ -27,7 +27,7 @@ impl Ledger {
         self.spend_reserved(slot, amount);
     }
 
-    /// Overrun that the bucket can pay for is no debt any more.
+    /// Marks as covered the part of a lease's overrun that the bucket can pay for.
     pub(super) fn cover(&mut self, slot: u32) {
         let lease = &self.leases[slot];
         let open = lease.overrun - lease.covered;
@@ -39,19 +39,19 @@ impl Ledger {
         self.leases[slot].covered += open - still_open;
     }
 
-    /// What a bucket owes. No more than it lacks: what it could pay for is paid.
+    /// A bucket's debt: its recorded overrun, but no more than its deficit.
     pub(super) fn debt(&self, slot: u32) -> Amount {
         let Some(owed) = self.overruns.get(&slot) else { return 0 };
         let bucket = &self.buckets[slot];
         let Some(entry) = self.budgets.get(&bucket.budget) else { return 0 };
         if entry.deleted || bucket.minted.is_some() {
-            return 0; // A rolling bucket pays by itself, and is not closed before.
+            return 0; // A rolling bucket repays by refilling, and stays open until then.
         }
         Amount::try_from(-bucket.free(&entry.budget)).map_or(0, |lacking| lacking.min(*owed))
     }
 
-    /// The bucket owes so much more. To be said, if only of nothing, before anything else than a grant makes less of what is
-    /// free: what the bucket could pay for until now does not become a debt by it.
+    /// Increases a bucket's debt. Call this, even with 0, before anything other than a grant reduces the free amount,
+    /// so that overrun which the bucket has already paid for does not turn into debt.
     pub(super) fn owe(&mut self, slot: u32, more: Amount) {
         let owed = self.debt(slot).saturating_add(more);
         if owed > 0 {
@@ -61,24 +61,23 @@ impl Ledger {
         }
     }
 
-    /// Whether a bucket that is over has to wait, since there is no window that could pay what it owes: its calendar has run
-    /// out, and may be extended.
+    /// Whether an expired bucket must stay open because no window can pay its debt: its calendar has run out and may
+    /// still be extended.
     pub(super) fn waits_to_be_paid(&self, slot: u32) -> bool {
         let bucket = &self.buckets[slot];
         let budget = self.budgets.get(&bucket.budget);
         self.debt(slot) > 0 && budget.is_some_and(|entry| entry.budget.window.span_at(self.now).is_none())
     }
 
-    /// A debt is paid by the window that is open when the one that made it is closed. What that can't pay either goes on to
-    /// the next one.
+    /// Charges a closed bucket's debt to the current window. What that window cannot pay moves on to the next.
     pub(super) fn carry(&mut self, name: &BucketName, debt: Amount) {
         let Ok(window) = self.current_window(name) else { return };
         let sought = Sought { budget: name.budget, key: &name.key, start: window.start };
         let open = self.index.find(sought, &self.buckets);
-        // However many are open: one was just closed.
+        // The bucket limit does not apply, because a bucket was just closed.
         let Some(slot) = open.or_else(|| self.open_bucket(name, window)) else { return };
         self.owe(slot, debt);
-        let most = i64::try_from(MOST_AMOUNT).expect("it is 2^61");
+        let most = i64::try_from(MOST_AMOUNT).expect("2^61 fits in an i64");
         let bucket = &mut self.buckets[slot];
         let debt = i64::try_from(debt).unwrap_or(most);
         bucket.adjusted = bucket.adjusted.saturating_sub(debt).max(-most);

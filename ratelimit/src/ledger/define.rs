@@ -1,4 +1,4 @@
-//! Budgets are made, changed and taken away, also while leases of them are out.
+//! Creates, updates and deletes budgets, including those with outstanding leases.
 
 use super::bucket::most_at_once;
 use super::command::SessionId;
@@ -11,7 +11,8 @@ use crate::time::Timestamp;
 use crate::window::Window;
 
 impl Ledger {
-    /// Whether the budget of that name can become this one; anything can where there is none, or one that nobody wants.
+    /// Checks whether the budget with the same name can be updated to `new`. Always succeeds if that budget is absent
+    /// or retired.
     pub fn can_become(&self, new: &Budget) -> Result<(), Rejected> {
         let old = self.budget(&new.name).filter(|(_, old)| !old.is_away());
         old.map_or(Ok(()), |(_, old)| can_become(old, new))
@@ -40,7 +41,7 @@ impl Ledger {
         Outcome::BudgetSet { budget: id }
     }
 
-    /// Makes room for a budget where there is none: the history of the one that was deleted first, and is over, goes.
+    /// If the budget table is full, drops the history of the oldest deleted budget that has no open buckets.
     fn forget_deleted(&mut self) {
         if self.budgets.len() < MOST_BUDGETS {
             return;
@@ -51,7 +52,8 @@ impl Ledger {
         }
     }
 
-    /// A limit can change at any time. What is spent and leased stays: under a limit that is lower than that, grants stop.
+    /// The limit can change at any time. Spent and leased amounts are kept, and grants stop if they exceed the new
+    /// limit.
     fn change_budget(&mut self, id: BudgetId, new: &Budget, nudges: &mut Vec<Nudge>) -> Outcome {
         let Some(entry) = self.budgets.get(&id) else { return Outcome::Rejected(Rejected::UnknownBudget) };
         let old = &entry.budget;
@@ -63,7 +65,7 @@ impl Ledger {
         let raised = new.limit > old.limit;
         let buckets = self.buckets_of(id);
         for slot in &buckets {
-            self.mint(*slot); // What a rolling window owes up to now is owed at the old rate.
+            self.mint(*slot); // Refill at the old rate up to now.
             self.owe(*slot, 0);
         }
         if let Some(entry) = self.budgets.get_mut(&id) {
@@ -79,13 +81,13 @@ impl Ledger {
                 self.buckets[slot].shrink(&entry.budget, less_at_once);
             }
             self.limit_changed(slot, nudges);
-            self.close_if_over(slot); // A rolling one that nobody holds is full at another time now.
+            self.close_if_over(slot); // An unleased rolling bucket is now full at a different time.
         }
         self.brief_all(id);
         Outcome::BudgetSet { budget: id }
     }
 
-    /// Recalls what a bucket in debt has out; tells those who wait that there is more.
+    /// Recalls leases if the bucket is overdrawn. Otherwise notifies denied sessions that more is available.
     pub(super) fn limit_changed(&mut self, slot: u32, nudges: &mut Vec<Nudge>) {
         let bucket = &self.buckets[slot];
         let Some(entry) = self.budgets.get(&bucket.budget) else { return };
@@ -120,7 +122,7 @@ impl Ledger {
                 Ok(()) => {
                     for slot in self.buckets_of(id) {
                         self.find_end(slot);
-                        self.close_if_over(slot); // A debt may have waited for a window that pays it.
+                        self.close_if_over(slot); // A debt may have been waiting for the next window.
                     }
                     self.brief_all(id);
                     Outcome::Done
@@ -128,20 +130,20 @@ impl Ledger {
                 Err(invalid) => Outcome::Rejected(Rejected::invalid(invalid.field, invalid.expected)),
             },
             Window::Rolling(_) | Window::Lifetime => {
-                Outcome::Rejected(Rejected::invalid("window", "a calendar, which alone can run out"))
+                Outcome::Rejected(Rejected::invalid("window", "a calendar window"))
             }
         }
     }
 
-    /// Walks through all buckets: budgets change seldom.
+    /// Scans all buckets, which is acceptable because budgets rarely change.
     pub(super) fn buckets_of(&self, id: BudgetId) -> Vec<u32> {
         self.buckets.iter().filter(|(_, bucket)| bucket.budget == id).map(|(slot, _)| slot).collect()
     }
 }
 
-/// What is spent was counted in the old unit, by the old keys and in the old windows: those can't change.
+/// The unit, `per` and kind of window cannot change, because existing spend was counted by them.
 pub(super) fn can_become(old: &Budget, new: &Budget) -> Result<(), Rejected> {
-    let another = "as it was: make a budget of another name for another one";
+    let another = "the current value (to change it, create a budget with a different name)";
     if old.unit != new.unit {
         return Err(Rejected::invalid("unit", another));
     }
@@ -156,7 +158,7 @@ pub(super) fn can_become(old: &Budget, new: &Budget) -> Result<(), Rejected> {
     if same { Ok(()) } else { Err(Rejected::invalid("window", another)) }
 }
 
-/// Boundaries that are known stay as they are: windows are open between them.
+/// Keeps a calendar's known boundaries, because open buckets depend on them.
 fn joined(old: &Window, new: &Window) -> Window {
     match old {
         Window::Fixed(_) => old.clone(),

@@ -1,5 +1,5 @@
-//! How much a session gets, and what it is told when it gets less than it needs (reference: guided self-scheduling; the
-//! last part of a bucket is handed out in ever smaller leases, then only as needed).
+//! Decides how much a session is granted, or why it is denied. Grant sizes follow guided self-scheduling: the last part
+//! of a bucket is handed out in ever smaller leases, and finally only as needed.
 
 use super::Ledger;
 use super::bucket::Bucket;
@@ -11,43 +11,43 @@ use super::session::is_superseded;
 use crate::fault::{self, Fault};
 use crate::unit::{Amount, MOST_AMOUNT};
 
-/// A holder gets at most this part of its fair share of what is left at once: with two, shares shrink by half, so that the
-/// last tokens are not stranded and no lease is so small that it costs a round trip each request.
+/// One grant is at most a holder's fair share of the remainder, divided by this. With 2, shares shrink by half, so the
+/// last tokens are not stranded and no lease is so small that every request costs a round trip.
 const SHARES_A_HOLDER: u64 = 2;
-/// A holder that kept what it needs, or was not heard of, is asked again after this long.
+/// Interval between recalls of a lease whose holder kept its balance or did not respond.
 pub(super) const RECALL_AGAIN_MS: u64 = 500;
-/// What a silent node holds may come back with it: look again after this long.
+/// Retry interval when an unresponsive node holds the missing amount, because the node may return.
 pub(super) const SILENT_AGAIN_MS: u64 = 5_000;
 
-/// A bucket is scarce when less than this part of it is unspent (reference 3.14).
+/// A bucket is scarce when less than a tenth of it is unspent (reference 3.14).
 const SCARCE_PART: i128 = 10;
 
-/// What is asked of a bucket.
+/// A session's request for a grant.
 #[derive(Clone, Copy)]
 pub(super) struct Ask {
     pub(super) want: Amount,
     pub(super) need: Amount,
-    /// What the asking node has beside it.
+    /// The unreserved balance that the node already has.
     pub(super) idle: Amount,
 }
 
-/// What could come to a lease that was refused.
+/// What could still become available to a lease that was denied.
 #[derive(Clone, Copy)]
 pub(super) struct Reach {
-    /// What its holder has beside its need.
+    /// The unreserved balance that the holder already has.
     pub(super) idle: Amount,
-    /// What would lack if all came back that can.
+    /// The shortfall that would remain if everything recoverable were returned.
     pub(super) missing: Amount,
-    /// What silent sessions hold.
+    /// The amount held by unresponsive sessions.
     pub(super) silent: Amount,
-    /// Some holder was not asked lately.
+    /// At least one holder has not been recalled recently.
     pub(super) may_recall: bool,
-    /// Some of it is held by requests that will end.
+    /// Part of the amount is reserved by running requests.
     is_held: bool,
 }
 
-/// How much to grant: the wish, but no more than a share of what is free, unless the need is larger. Less than the need
-/// helps nobody, and is not granted.
+/// The amount to grant: `want`, capped at a share of `free` unless `need` is larger. Less than `need` is useless, so
+/// the result is then 0.
 pub(super) fn size(ask: Ask, free: Amount, holders: u32) -> Amount {
     let share = free / (SHARES_A_HOLDER * u64::from(holders.max(1)));
     let granted = ask.want.max(ask.need).min(ask.need.max(share)).min(free);
@@ -55,7 +55,7 @@ pub(super) fn size(ask: Ask, free: Amount, holders: u32) -> Amount {
 }
 
 impl Ledger {
-    /// Grants what can be granted to the lease at `slot`, and says how it stands.
+    /// Grants what is available to the lease at `slot`, and returns the lease's state.
     pub(super) fn grant(&mut self, slot: u32, ask: Ask, nudges: &mut Vec<Nudge>) -> LeaseState {
         let lease = &self.leases[slot];
         let (bucket_slot, session) = (lease.bucket, lease.session);
@@ -98,7 +98,7 @@ impl Ledger {
 
     fn decide(&mut self, slot: u32, ask: Ask) -> Decision {
         if ask.want == 0 && ask.need == 0 {
-            return Decision::Grant(0); // A report: what was refused before is refused still.
+            return Decision::Grant(0); // Only a report: an earlier denial still stands.
         }
         let now = self.now;
         let lease = &mut self.leases[slot];
@@ -121,10 +121,10 @@ impl Ledger {
         self.mint(bucket_slot);
         if self.borrower().is_some() {
             self.note_use(bucket_slot);
-            // What lies idle on a node is missed sooner in a region, and asking again costs less.
+            // In a region, idle leases are missed sooner and another request costs less.
             holders = holders.max(u32::try_from(self.sessions.len()).unwrap_or(u32::MAX));
         }
-        // A lease counts no further than a bucket: its holder closes it when idle, and begins another.
+        // A lease's totals are capped like a bucket's. The holder closes the lease when idle and opens another.
         let granted = size(ask, self.grantable(bucket_slot, session).min(room), holders);
         if granted > 0 || ask.need == 0 {
             return Decision::Grant(granted);
@@ -137,7 +137,7 @@ impl Ledger {
         }
     }
 
-    /// Why there is nothing for `ask`, from the most final reason to the least.
+    /// Determines why `request` gets nothing, checking the most permanent reason first.
     fn refuse(&self, slot: u32, ask: Ask, reach: Reach) -> Decision {
         let bucket = &self.buckets[slot];
         let rule = &self.budgets[&bucket.budget].budget;
@@ -161,7 +161,7 @@ impl Ledger {
     fn reach(&self, asking: u32, ask: Ask) -> Reach {
         let own = &self.leases[asking];
         let (idle, withheld) = (ask.idle.min(own.outstanding()), self.withheld(own.bucket, own.session));
-        // Its own requests will end, too.
+        // The session's own running requests will also end.
         let mut is_held = own.outstanding() > idle;
         let (mut may_recall, mut silent) = (withheld.advanced > 0, withheld.silent);
         let mut in_reach =
@@ -171,12 +171,12 @@ impl Ledger {
                 continue;
             }
             if !self.speaks(lease.session) {
-                silent += i128::from(lease.outstanding()); // It does not come back by waiting, but with its node.
+                silent += i128::from(lease.outstanding()); // Only returns if its node does.
                 continue;
             }
             in_reach += i128::from(lease.outstanding());
             if lease.session == own.session {
-                is_held = true; // Laid down, with requests that will end.
+                is_held = true; // A retired lease with requests still running.
                 continue;
             }
             match lease.recall {
@@ -188,7 +188,7 @@ impl Ledger {
         Reach { idle, missing, silent: Amount::try_from(silent).unwrap_or(Amount::MAX), may_recall, is_held }
     }
 
-    /// So that its holder is told when there is as much again.
+    /// Records the denied amount, so that the holder is notified when it becomes available.
     fn remember_denied(&mut self, slot: u32, need: Amount) {
         let lease = &mut self.leases[slot];
         lease.denied_need = need;
@@ -210,7 +210,7 @@ impl Ledger {
         }
     }
 
-    /// Asks every holder of the bucket but one to give back what it does not need.
+    /// Asks all holders of the bucket other than `except` to return what they do not need.
     pub(super) fn recall(&mut self, bucket: u32, but: Option<SessionId>, nudges: &mut Vec<Nudge>) {
         self.recall_groups(bucket, but, if but.is_some() { Urgency::Needed } else { Urgency::Owed });
         let now = self.now;
@@ -220,7 +220,7 @@ impl Ledger {
             at = lease.next;
             let due = match lease.recall {
                 Recall::No => true,
-                // Nobody knows whether it was heard.
+                // The holder may not have received the last recall.
                 Recall::Asked(at) | Recall::Answered(at) => now.since(at) >= RECALL_AGAIN_MS,
             };
             if !due
@@ -236,7 +236,7 @@ impl Ledger {
         }
     }
 
-    /// Tells those who were refused that there is as much as they needed.
+    /// Notifies denied sessions whose need can now be met.
     pub(super) fn tell_denied(&mut self, bucket: u32, nudges: &mut Vec<Nudge>) {
         if self.buckets.get(bucket).is_none() {
             return;
@@ -250,7 +250,7 @@ impl Ledger {
             self.budgets.get(&held.budget).is_none_or(|entry| entry.deleted) || held.window.end <= self.now
         };
         if held.denied == 0 || is_over() {
-            return; // Nothing of it is granted any more, whatever is free.
+            return; // An expired or deleted bucket grants nothing, even if it has a balance.
         }
         self.mint(bucket);
         let free = self.free(bucket);
@@ -260,7 +260,7 @@ impl Ledger {
         });
     }
 
-    /// Tells all who were refused to ask again.
+    /// Notifies all denied sessions to retry.
     pub(super) fn tell_all_denied(&mut self, bucket: u32, nudges: &mut Vec<Nudge>) {
         self.tell_changed(bucket, nudges, |_, _| true);
     }

@@ -1,5 +1,5 @@
-//! Finds a bucket by budget, key and window. Derived from the buckets and never walked through, so its order, which the
-//! seed decides, is of no consequence; the seed keeps chosen keys from piling up in one place.
+//! A hash index of buckets by budget, key and window. It is derived from the buckets and never iterated, so its order
+//! does not affect replicated state. The seed protects against hash flooding with chosen keys.
 
 use std::hash::{BuildHasher, Hash, Hasher};
 
@@ -11,7 +11,7 @@ use super::slab::Slab;
 use crate::budget::{BudgetId, Key};
 use crate::time::Timestamp;
 
-/// What a bucket is found by.
+/// The lookup key of a bucket.
 #[derive(Clone, Copy)]
 pub(crate) struct Sought<'a> {
     pub(crate) budget: BudgetId,
@@ -19,7 +19,7 @@ pub(crate) struct Sought<'a> {
     pub(crate) start: Timestamp,
 }
 
-/// The index.
+/// Maps a `BucketLookup` to the bucket's slot.
 #[derive(Clone, Default)]
 pub(crate) struct Index {
     table: HashTable<u32>,
@@ -41,7 +41,7 @@ impl Index {
         self.table.insert_unique(hash, slot, |slot| hash_with(seed, name(&buckets[*slot])));
     }
 
-    /// To be called while the bucket is still there.
+    /// Call this before the bucket is removed from `buckets`.
     pub(crate) fn remove(&mut self, slot: u32, buckets: &Slab<Bucket>) {
         if let Ok(entry) = self.table.find_entry(self.hash(name(&buckets[slot])), |other| *other == slot) {
             entry.remove();

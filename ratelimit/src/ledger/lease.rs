@@ -1,4 +1,4 @@
-//! A part of one bucket that one session may spend. All amounts are totals since it began and only grow.
+//! A lease: the share of a bucket that one session may spend. Its amounts are totals since it began and only grow.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,10 +7,10 @@ use super::slab::Slab;
 use crate::time::Timestamp;
 use crate::unit::Amount;
 
-/// No lease: the end of a bucket's list.
+/// Marks the end of a bucket's lease list.
 pub(crate) const NONE: u32 = u32::MAX;
 
-/// A lease.
+/// The ledger's record of a lease.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Lease {
     pub(crate) bucket: u32,
@@ -18,24 +18,24 @@ pub(crate) struct Lease {
     pub(crate) granted: Amount,
     pub(crate) settled: Amount,
     pub(crate) overrun: Amount,
-    /// The part of `overrun` that the bucket could pay for after all.
+    /// The part of `overrun` that the bucket was able to pay for.
     pub(crate) covered: Amount,
     pub(crate) returned: Amount,
-    /// What was last asked in vain: the holder is told when there is as much again. 0 when nothing was.
+    /// The last denied need, or 0. The holder is notified when this much becomes available.
     pub(crate) denied_need: Amount,
     pub(crate) recall: Recall,
     /// The next lease of the same bucket.
     pub(crate) next: u32,
 }
 
-/// Whether the holder was asked to give back what it does not need.
+/// Whether the holder was asked to return what it does not need.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Recall {
-    /// It was not.
+    /// Not recalled.
     No,
-    /// It was, and has not spoken since.
+    /// Recalled at this time, with no reply yet.
     Asked(Timestamp),
-    /// It has spoken since it was asked: what it kept, it needs.
+    /// The holder has replied, and needs what it kept.
     Answered(Timestamp),
 }
 
@@ -55,13 +55,13 @@ impl Lease {
         }
     }
 
-    /// What its holder may still spend, as far as the ledger knows.
+    /// The amount that the holder may still spend, as far as the ledger knows.
     pub(crate) const fn outstanding(&self) -> Amount {
         self.granted - self.settled - self.returned
     }
 }
 
-/// The leases of one bucket, newest first.
+/// Iterates over the leases of one bucket, newest first.
 pub(crate) struct Chain<'a> {
     pub(crate) leases: &'a Slab<Lease>,
     pub(crate) at: u32,

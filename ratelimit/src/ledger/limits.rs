@@ -1,31 +1,31 @@
-//! The size that each collection of the ledger may have, so that no sequence of commands can fill a member's memory.
+//! Size limits for the ledger's collections, so that no sequence of commands can exhaust a member's memory.
 
-/// Budgets. Deleted ones are remembered while there is room.
+/// Max budgets. Deleted budgets are kept while there is capacity.
 pub const MOST_BUDGETS: usize = 10_000;
-/// Buckets that are open: about a gigabyte. Fewer in tests, which fill them.
+/// Max open buckets, about 1 GB. Lower in tests, which reach the limit.
 pub const MOST_BUCKETS: usize = if cfg!(test) { 1_000 } else { 4_000_000 };
-/// Leases that are open.
+/// Max open leases.
 pub const MOST_LEASES: usize = 8_000_000;
-/// Sessions that are open, and those of forgotten nodes, which make room. Fewer in tests.
+/// Max sessions. Those of forgotten nodes count too, and are evicted when the limit is reached. Lower in tests.
 pub const MOST_SESSIONS: usize = if cfg!(test) { 100 } else { 4_096 };
-/// Nodes that ever were: their numbers are not used again.
+/// Max nodes over the cluster's lifetime, because node IDs are never reused.
 pub const MOST_NODES: usize = 1_000_000;
-/// Items of one batch.
+/// Max items per batch.
 pub const MOST_ITEMS: usize = 4_096;
-/// Rows of one batch.
+/// Max rows per batch.
 pub const MOST_BATCH_ROWS: usize = 4_096;
-/// Operators' entries that are kept one by one; the oldest make room.
+/// Max adjustments kept in the history. The oldest are dropped.
 pub const MOST_ADJUSTMENTS: usize = 10_000;
-/// Buckets and rows that one entry may change.
+/// Max buckets and rows that one adjustment may change.
 pub const MOST_ADJUSTED: usize = 1_000;
 
-/// Bytes of a budget's name, an operator's name, and an entry's id.
+/// Max length of a budget name, an operator name or an adjustment ID.
 pub const MOST_NAME_BYTES: usize = 253;
-/// Bytes of an entry's reason.
+/// Max length of an adjustment's reason.
 pub const MOST_REASON_BYTES: usize = 1_024;
-/// Bytes of an expression that a budget counts.
+/// Max length of a budget's unit expression.
 pub const MOST_EXPRESSION_BYTES: usize = 16 << 10;
-/// Closed windows that a budget remembers one by one; older ones are one sum.
+/// Max closed windows that a budget keeps individually. Older ones are merged into one total.
 pub const MOST_CLOSED_WINDOWS: usize = 400;
-/// Buckets that one tick closes: a member is busy with it for some milliseconds at most.
+/// Max buckets closed per tick, which keeps a tick to a few milliseconds.
 pub const MOST_CLOSED_A_TICK: usize = 20_000;

@@ -1,14 +1,15 @@
-//! The replicated state machine: every member applies the same commands and holds the same state. Nothing here can fail half
-//! way: a command is checked, then done.
+//! The replicated state machine. Every member applies the same commands and reaches the same state. A command is
+//! validated before it changes anything, so it cannot fail halfway.
 //!
 //! ```text
-//!  Command ─▶ apply ─▶ batch ─▶ item: absorb totals, then grant ─▶ Answer
+//!  Command ─▶ apply ─▶ batch ─▶ item: apply totals, then grant ─▶ BatchResponse
 //!                 ├──▶ define · adjust · session · regions
-//!                 └──▶ age: windows close, the silent are fenced, rows fold
+//!                 └──▶ tick: close windows, fence unresponsive sessions, roll up rows
 //! ```
 //!
-//! What counts for each bucket: `spent + outstanding + free = allowed`. A grant moves value from free to outstanding, a
-//! settlement from outstanding to spent, a return back to free. Nothing else moves, and no clock moves anything.
+//! For each bucket, `spent + outstanding + free = allowed`. A grant moves an amount from free to outstanding, a
+//! settlement from outstanding to spent, and a return back to free. Nothing else moves amounts, and no timeout frees
+//! one.
 
 mod adjust;
 mod age;
@@ -55,7 +56,7 @@ pub use session::{FENCED_AFTER_MS, VALIDITY_MS};
 pub use snapshot::{RestoreError, Restoring, SECTIONS};
 pub use view::{BucketView, LeaseView};
 
-/// The ledger. See the module's text.
+/// The replicated state of all budgets, buckets, leases, sessions and usage rows.
 #[derive(Clone, Default)]
 pub struct Ledger {
     now: Timestamp,
@@ -64,77 +65,77 @@ pub struct Ledger {
     next_budget: u32,
     buckets: Slab<Bucket>,
     leases: Slab<Lease>,
-    /// What closed sessions may have spent, by bucket: a part of `spent`.
+    /// By bucket, the part of `spent` that closed sessions forfeited.
     forfeited: BTreeMap<u32, Amount>,
-    /// What was spent beyond leases, by bucket: a debt as far as the bucket can't pay for it. See `debt`.
+    /// By bucket, the spend beyond leases. It is a debt to the extent that the bucket cannot pay for it. See `debt`.
     overruns: BTreeMap<u32, Amount>,
     sessions: BTreeMap<SessionId, Session>,
     next_session: u32,
-    /// The newest run of each node.
+    /// The latest incarnation of each node.
     incarnations: BTreeMap<NodeId, u64>,
     rows: Rows,
     adjustments: VecDeque<Booked>,
     regions: Regions,
-    /// See [`Ledger::place`].
+    /// Each node's region. See `set_node_regions`.
     places: BTreeMap<NodeId, String>,
-    /// Which leases each session has. Derived from the leases.
+    /// The leases of each session. Derived from `leases`.
     held: BTreeMap<SessionId, BTreeSet<u32>>,
-    /// Which buckets to look at, and when. Derived from the buckets.
+    /// The buckets to check, by due time. Derived from `buckets`.
     due: BTreeMap<Timestamp, BTreeSet<u32>>,
-    /// Where buckets are. Derived from them.
+    /// Derived from `buckets`.
     index: Index,
 }
 
-/// A budget and what became of its windows.
+/// A budget and the history of its windows.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Entry {
     pub(crate) budget: Budget,
     pub(crate) deleted: bool,
     pub(crate) open_buckets: u32,
-    /// Whether the limit was ever lowered or a bucket overrun: only then may a bucket be in debt.
+    /// Whether the limit was ever lowered. Only this or an overrun can make a bucket's free amount negative.
     pub(crate) lowered: bool,
     pub(crate) overran: bool,
-    /// The newest closed windows, one by one.
+    /// The most recent closed windows.
     pub(crate) closed: BTreeMap<Timestamp, Closed>,
-    /// All older ones together.
+    /// The total of all older windows.
     pub(crate) earlier: Closed,
-    /// The part of a rolling limit that groups make free by themselves just now. Derived from them.
+    /// The part of a rolling limit that disconnected groups currently refill themselves. Derived from the groups.
     #[serde(skip)]
     pub(crate) ceded: Amount,
 }
 
-/// The sum of a window's buckets, after the last of them was closed.
+/// The totals of a window's closed buckets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Closed {
-    /// The window, or from the first window's start to the last one's end.
+    /// The window. For merged windows, from the start of the first to the end of the last.
     pub window: Span,
-    /// How many buckets it had.
+    /// The number of buckets.
     pub buckets: u64,
-    /// What was spent, forfeits included.
+    /// Total spend, including forfeits.
     pub spent: Amount,
-    /// What sessions that were never heard of again may have spent.
+    /// The part of `spent` that lost sessions forfeited.
     pub forfeited: Amount,
-    /// What operators added or took.
+    /// Net operator adjustments.
     pub adjusted: i64,
 }
 
-/// An operator's entry and when it was booked.
+/// An adjustment and the time at which it was applied.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Booked {
-    /// When.
+    /// When the adjustment was applied.
     pub at: Timestamp,
-    /// What.
+    /// The adjustment.
     pub entry: Adjustment,
 }
 
 impl Ledger {
-    /// An empty ledger. The seed spreads an index in memory and is not part of the state: each member may take its own.
+    /// Creates an empty ledger. `seed` only affects an in-memory hash index, so each member may use its own.
     pub fn new(seed: u64) -> Self {
         Self { index: Index::new(seed), ..Self::default() }
     }
 
-    /// Applies one command of the log, stamped by the leader that proposed it. A stamp that is older than the one before it
-    /// is read as that one.
+    /// Applies one command from the log. `stamp` is the time at the leader that proposed it. Time never runs backwards:
+    /// an older stamp is treated as the previous one.
     pub fn apply(&mut self, command: &Command, stamp: Timestamp) -> Applied {
         let backwards = fault::planted(Fault::TimeRunsBack);
         self.now = if backwards { stamp } else { self.now.max(stamp) };
@@ -161,7 +162,7 @@ impl Ledger {
         self.rows.archive();
     }
 
-    /// Takes all rows out, for a volume. What is booked later to the same hours makes further rows.
+    /// Removes and returns all rows, to write them to a volume. Later usage for the same hours creates new rows.
     pub fn take_rows(&mut self) -> Rows {
         let rows = std::mem::take(&mut self.rows);
         self.rows.archive();
@@ -172,7 +173,7 @@ impl Ledger {
         Outcome::Answers(batches.iter().map(|batch| self.batch(batch, nudges)).collect())
     }
 
-    /// Adds to a row. An hour that has not come yet is a node's clock running ahead: it is this one.
+    /// Adds usage to a row. A future hour means that the node's clock is ahead, so the current hour is used instead.
     fn book(&mut self, key: &RowKey, row: &Row) {
         let now = self.now.hour();
         if self.borrower().is_some() {

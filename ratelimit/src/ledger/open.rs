@@ -1,5 +1,5 @@
-//! Buckets and leases come and go: opened by the first who asks, ended as their holders let go, closed into their budget's
-//! history.
+//! The lifecycle of buckets and leases. A bucket opens on first use, and closes into its budget's history after its
+//! leases have ended.
 
 use super::bucket::{Bucket, most_at_once};
 use super::command::SessionId;
@@ -14,18 +14,18 @@ use crate::key::MOST_KEY_BYTES;
 use crate::time::{Span, Timestamp};
 use crate::unit::Amount;
 
-/// The next window's leases can be had in this last part of a window.
+/// Leases for the next window are available in the last tenth of a window.
 const PREFETCH_PART: u64 = 10;
 
 impl Ledger {
-    /// The bucket of that name in the current window.
+    /// Finds or opens the named bucket in the current window.
     pub(super) fn current_bucket(&mut self, name: &BucketName) -> Result<u32, Rejected> {
         let window = self.current_window(name)?;
         self.bucket_in(name, window)
     }
 
-    /// The bucket that is charged with what is told but once, so that it does not wait at its holder for a window: where a
-    /// calendar has run out, the one that will be the next window's, of which nothing can be had before.
+    /// The bucket to charge for spend that is reported only once and so cannot wait for a window. If the calendar has
+    /// run out, this is the bucket of the next window, which grants nothing before that window is known.
     pub(super) fn bucket_to_charge(&mut self, name: &BucketName) -> Result<u32, Rejected> {
         let window = match self.current_window(name) {
             Err(Rejected::NoWindow) => {
@@ -36,7 +36,7 @@ impl Ledger {
         self.bucket_in(name, window.ok_or(Rejected::NoWindow)?)
     }
 
-    /// Its calendar may say by now when a bucket's window ends.
+    /// Sets the end of a bucket's open-ended window, if the calendar now has it.
     pub(super) fn find_end(&mut self, slot: u32) {
         let bucket = &self.buckets[slot];
         let Some(entry) = self.budgets.get(&bucket.budget) else { return };
@@ -48,7 +48,7 @@ impl Ledger {
         }
     }
 
-    /// The bucket of that name in the window after the current one, shortly before it begins.
+    /// Finds or opens the named bucket in the next window. Only allowed shortly before that window starts.
     pub(super) fn next_bucket(&mut self, name: &BucketName) -> Result<u32, Rejected> {
         let current = self.current_window(name)?;
         let length = current.end.since(current.start);
@@ -61,7 +61,7 @@ impl Ledger {
 
     pub(super) fn current_window(&self, name: &BucketName) -> Result<Span, Rejected> {
         if self.awaits(name.budget) {
-            return Err(Rejected::NoWindow); // Not yet: what was spent without a lease is told again.
+            return Err(Rejected::NoWindow); // Temporary: the node reports its unleased spend again.
         }
         let entry = self.budgets.get(&name.budget).filter(|entry| !entry.deleted);
         let entry = entry.ok_or(Rejected::UnknownBudget)?;
@@ -70,7 +70,7 @@ impl Ledger {
         entry.budget.window.span_at(at).ok_or(Rejected::NoWindow)
     }
 
-    /// The open bucket of that name whose window begins at `start`.
+    /// The open bucket with this name whose window begins at `start`.
     pub(super) fn find(&self, name: &BucketName, start: Timestamp) -> Option<u32> {
         self.index.find(Sought { budget: name.budget, key: &name.key, start }, &self.buckets)
     }
@@ -88,7 +88,7 @@ impl Ledger {
         self.open_bucket(name, window).ok_or_else(|| Rejected::full("buckets", MOST_BUCKETS))
     }
 
-    /// None where there is no such budget, or all numbers are taken.
+    /// Returns `None` if the budget is unknown or no slot is left.
     pub(super) fn open_bucket(&mut self, name: &BucketName, window: Span) -> Option<u32> {
         let entry = self.budgets.get_mut(&name.budget)?;
         let bucket = Bucket::new(name.budget, &entry.budget, name.key.clone(), window, self.now);
@@ -100,7 +100,7 @@ impl Ledger {
         Some(slot)
     }
 
-    /// Looks at a bucket when `at` has come.
+    /// Schedules the bucket's next check for `at`.
     pub(super) fn look_again(&mut self, slot: u32, at: Timestamp) {
         self.forget_due(slot);
         self.buckets[slot].due = at;
@@ -109,7 +109,7 @@ impl Ledger {
         }
     }
 
-    /// A bucket stands in the list at most once, and as it says itself: the list is made anew from what they say.
+    /// Keeps `due` consistent with `Bucket::due`, from which it is rebuilt on restore. A bucket is listed at most once.
     fn forget_due(&mut self, slot: u32) {
         let at = std::mem::replace(&mut self.buckets[slot].due, Timestamp::NEVER);
         if let Some(slots) = self.due.get_mut(&at) {
@@ -120,8 +120,8 @@ impl Ledger {
         }
     }
 
-    /// A lease of a bucket. Always a new one: a session that asks by the bucket's name has no lease that it goes on with, though
-    /// requests may still settle into one that it has laid down.
+    /// Opens a new lease on a bucket. A session that requests by bucket name has no active lease there, although
+    /// requests may still settle into one that it has retired.
     pub(super) fn lease_in(&mut self, bucket: u32, session: SessionId) -> Result<u32, Rejected> {
         let held = &self.buckets[bucket];
         let lease = Lease::new(bucket, session, held.first_lease);
@@ -133,14 +133,14 @@ impl Ledger {
         Ok(slot)
     }
 
-    /// Ends a lease in good order: what is left of it goes back.
+    /// Ends a lease normally and returns its balance to the bucket.
     pub(super) fn end_lease(&mut self, slot: u32) {
         let left = self.leases[slot].outstanding();
         self.give_back(slot, left);
         self.unlink(slot);
     }
 
-    /// Ends a lease whose holder will never say what it spent: it counts as spent in full.
+    /// Ends a lease whose holder will never report. Its balance counts as spent.
     pub(super) fn forfeit(&mut self, slot: u32) {
         self.count_as_spent(slot);
         self.unlink(slot);
@@ -182,11 +182,11 @@ impl Ledger {
         self.close_if_over(lease.bucket);
     }
 
-    /// Closes a bucket that nobody holds a part of and whose time is over, or that is like one that was never opened; has
-    /// another look later at one that will be.
+    /// Closes a bucket without leases if its window has ended or it is equivalent to a new bucket. For a rolling bucket
+    /// that is still refilling, schedules another check.
     pub(super) fn close_if_over(&mut self, slot: u32) {
         if self.borrower().is_some() {
-            return self.note_news(slot); // A report closes it.
+            return self.note_news(slot); // In a regional ledger, a report closes the bucket.
         }
         let now = self.now;
         let Some(bucket) = self.buckets.get_mut(slot).filter(|bucket| bucket.first_lease == NONE) else {
@@ -203,7 +203,7 @@ impl Ledger {
         if bucket.minted.is_none() {
             return;
         }
-        // A rolling bucket that is full again is like one that was never opened.
+        // A rolling bucket that is full again is equivalent to a new one.
         bucket.mint(entry, now);
         let missing = i128::from(most_at_once(&entry.budget)) - bucket.free(&entry.budget);
         match Amount::try_from(missing) {
@@ -212,7 +212,7 @@ impl Ledger {
                 let full_at = bucket.when(&entry.budget, now, missing);
                 self.look_again(slot, full_at);
             }
-            Err(_) => {} // An operator's credit is left: a new bucket would not have it.
+            Err(_) => {} // An operator's credit remains, which a new bucket would not have.
         }
     }
 
@@ -227,7 +227,7 @@ impl Ledger {
         let Some(entry) = self.budgets.get_mut(&bucket.budget) else { return };
         entry.open_buckets -= 1;
         if bucket.spent == 0 && bucket.adjusted == 0 {
-            return; // Nothing ever happened in it.
+            return; // The bucket was never used.
         }
         entry.remember(&Closed {
             window: bucket.window,
@@ -256,7 +256,7 @@ impl Entry {
         }
     }
 
-    /// Adds a closed bucket to its window's sum; the oldest windows fold into one.
+    /// Adds a closed bucket to its window's total, and merges the oldest windows into one.
     fn remember(&mut self, one: &Closed) {
         match self.closed.get_mut(&one.window.start) {
             Some(sum) => sum.add(one),

@@ -1,4 +1,4 @@
-//! What the ledger answers. A refusal is an answer too; nothing here is a failure of the ledger.
+//! Results of ledger commands. A denial is a normal result, not a failure of the ledger.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,36 +7,36 @@ use crate::budget::BudgetId;
 use crate::time::{Span, Timestamp};
 use crate::unit::Amount;
 
-/// What became of a command, and whom it concerns beside the one who sent it.
+/// The result of a command, and the notifications that it causes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Applied {
-    /// For who sent it.
+    /// The result for the sender.
     pub outcome: Outcome,
-    /// For others. Hints: one that gets lost costs time, never correctness.
+    /// Hints for other sessions. A lost notification causes a delay but never an incorrect result.
     pub nudges: Vec<Nudge>,
 }
 
-/// What became of a command.
+/// The result of a command.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Outcome {
-    /// Done.
+    /// The command succeeded.
     #[default]
     Done,
-    /// A budget was made or changed.
+    /// A budget was created or updated.
     BudgetSet {
-        /// Its number.
+        /// The budget's ID.
         budget: BudgetId,
     },
     /// A session is open.
     SessionOpened {
-        /// Its number.
+        /// The session's ID.
         session: SessionId,
-        /// Sessions of earlier runs of the same node that were never closed, whose journal should be replayed.
+        /// The node's earlier sessions that were never closed. Their journals should be replayed.
         earlier: Vec<Unfinished>,
     },
-    /// One answer a batch, in their order.
+    /// One response per batch, in order.
     Answers(Vec<Answer>),
-    /// Nothing was changed.
+    /// The command was rejected and changed nothing.
     Rejected(Rejected),
 }
 
@@ -45,182 +45,185 @@ pub enum Outcome {
 pub struct Unfinished {
     /// The session.
     pub session: SessionId,
-    /// The run that it was.
+    /// The incarnation of the process that owned the session.
     pub incarnation: u64,
-    /// The last batch that was applied; the next is one more.
+    /// The sequence number of the last applied batch.
     pub last_sequence: u64,
-    /// Its leases and what the ledger knows of them.
+    /// The session's leases, as the ledger knows them.
     pub leases: Vec<LeaseRecord>,
 }
 
-/// What the ledger knows of a lease.
+/// The ledger's totals for a lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeaseRecord {
     /// The lease.
     pub lease: LeaseId,
-    /// Granted in all.
+    /// Total granted.
     pub granted: Amount,
-    /// Spent in all, as far as reported.
+    /// Total reported as spent.
     pub settled: Amount,
-    /// Spent beyond it, as far as reported.
+    /// Total reported as spent beyond the lease.
     pub overrun: Amount,
-    /// Given back in all.
+    /// Total returned.
     pub returned: Amount,
 }
 
-/// The answer to one batch.
+/// The response to a batch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Answer {
-    /// To whom.
+    /// The session that sent the batch.
     pub session: SessionId,
-    /// To which batch.
+    /// The batch's sequence number.
     pub sequence: u64,
-    /// When it was applied: how nodes learn cluster time.
+    /// When the batch was applied. Nodes learn cluster time from this.
     pub at: Timestamp,
-    /// What became of the batch as a whole.
+    /// The result for the batch as a whole.
     pub verdict: BatchVerdict,
-    /// One an item, in their order; empty unless the batch was applied.
+    /// One response per item, in order. Empty unless the batch was applied.
     pub items: Vec<ItemAnswer>,
 }
 
-/// What became of a batch.
+/// The result for a batch as a whole.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum BatchVerdict {
-    /// Applied, now or before.
+    /// The batch was applied, now or earlier.
     Applied,
-    /// The session is closed for good, because its node was forgotten, or was never open: start another.
+    /// The session never existed or is permanently closed because its node was forgotten. Open a new one.
     NoSession,
-    /// Not the next one: something was left out, or it is older than the last one.
+    /// The sequence number skips ahead, or is older than the last batch.
     OutOfSequence {
-        /// The one that would be taken.
+        /// The expected sequence number.
         expected: u64,
     },
-    /// More items or rows than a batch may have: nothing of it was applied, and its number is used up.
+    /// The batch has too many items or rows. Nothing was applied, but the sequence number is consumed.
     TooLarge,
 }
 
-/// The answer to one item.
+/// The response to one item.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ItemAnswer {
-    /// The lease as it is now.
+    /// The lease's current state.
     Lease(LeaseState),
     /// The lease has ended.
     Closed,
-    /// Nothing of the item was taken.
+    /// The item was rejected and changed nothing.
     Rejected(Rejected),
 }
 
-/// A lease as its holder should see it.
+/// The state of a lease, as reported to its holder.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeaseState {
     /// The lease.
     pub lease: LeaseId,
-    /// The window that it belongs to.
+    /// The lease's window.
     pub window: Span,
-    /// Granted in all.
+    /// Total granted.
     pub granted: Amount,
-    /// How much of the reported overrun the budget could cover after all: a bounded budget's allowance is whole again by it.
+    /// The part of the reported overrun that the budget was able to pay for. It replenishes a bounded budget's
+    /// allowance.
     pub covered: Amount,
-    /// About what was asked.
+    /// The result of the grant request.
     pub verdict: Verdict,
-    /// Others wait: give back what is not needed now.
+    /// Other sessions are waiting, so the holder should return what it does not need now.
     pub recalled: bool,
-    /// Less than a tenth of the bucket is unspent: what is spent should be told soon.
+    /// Less than a tenth of the bucket is unspent, so the holder should report spend promptly.
     pub scarce: bool,
 }
 
-/// About what was asked.
+/// The result of a grant request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Verdict {
     /// At least the need was granted, or nothing was needed.
     Granted,
-    /// Others hold what is left, and are being asked for it.
+    /// Other sessions hold the remainder, and it is being recalled.
     Wait,
-    /// Others hold and use what is left: some of it comes back as their requests end.
+    /// Other sessions are using the remainder. Some of it returns as their requests end.
     Held,
-    /// Spent. Nothing comes before `until`.
+    /// The bucket is exhausted, and nothing is available before `until`.
     Exhausted {
-        /// The window's end, or when enough will have become free; sooner where a silent node holds enough of it, which may
-        /// come back.
+        /// The end of the window, or when enough has been refilled. Earlier if an unresponsive node holds enough and
+        /// may return it.
         until: Timestamp,
     },
-    /// More than the bucket ever has.
+    /// The request exceeds the bucket's capacity.
     TooLarge {
-        /// What it has at most.
+        /// The bucket's capacity.
         limit: Amount,
     },
-    /// The budget was taken away: what is out still settles, and nobody need ask for more of it.
+    /// The budget was deleted. Existing leases still settle, but nothing more is granted.
     NotKept,
-    /// Said by a region's ledger alone: it has no more, and is cut off from the world's.
+    /// A regional ledger has nothing left and cannot reach the global ledger.
     Unreachable,
 }
 
-/// Something that a session should know before it asks again.
+/// A hint from the ledger to a session about one of its leases.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Nudge {
-    /// Whom to tell.
+    /// The session to notify.
     pub session: SessionId,
-    /// About which of its leases.
+    /// The lease.
     pub lease: LeaseId,
-    /// What.
+    /// What happened.
     pub why: Why,
 }
 
-/// Why a session is told.
+/// The reason for a lease notification.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Why {
-    /// Others wait: give back what is not needed now.
+    /// Other sessions are waiting, so the holder should return what it does not need now.
     Recalled,
-    /// There is something to be had again: forget the refusal.
+    /// More is available, so the holder should discard its cached denial.
     Changed,
 }
 
-/// A command or an item that can't be taken: what was expected, and what came.
+/// The reason that a command or item was rejected.
+///
+/// An item's rejection is stored in replicated state with the session's last response, so its text must not change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Rejected {
-    /// No budget of that name or number.
+    /// No budget has this name or ID.
     UnknownBudget,
-    /// No such lease, or it has ended.
+    /// The lease does not exist or has ended.
     UnknownLease,
-    /// No such session, or it is closed.
+    /// The session does not exist or is closed.
     UnknownSession,
-    /// No such node.
+    /// The node does not exist.
     UnknownNode,
     /// The lease belongs to another session.
     NotYours,
-    /// Totals that run backwards, or are more than was granted.
+    /// A total decreased or exceeds what was granted.
     Impossible {
-        /// Which of the item's totals.
+        /// The offending total.
         field: Field,
-        /// The bound that it passes.
+        /// The bound that it violates.
         bound: Amount,
-        /// What came.
+        /// The reported value.
         got: Amount,
     },
-    /// A definition that can't be kept.
+    /// A field is invalid.
     Invalid {
-        /// Which field.
+        /// The field name.
         field: String,
-        /// What was expected.
+        /// The expected value.
         expected: String,
     },
     /// A collection is full.
     Full {
-        /// Which one.
+        /// The collection's name.
         what: String,
-        /// How many it holds.
+        /// Its size limit.
         most: u64,
     },
-    /// The calendar's boundaries do not reach this far.
+    /// The calendar has no window for this time.
     NoWindow,
-    /// An incarnation that is not newer than one that is known.
+    /// The incarnation is not newer than the latest known one.
     OldIncarnation {
-        /// The newest known one.
+        /// The latest known incarnation.
         newest: u64,
     },
 }
 
-/// A total of an item.
+/// Names one of an item's totals.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Field {
     /// `settled`.
@@ -229,7 +232,7 @@ pub enum Field {
     Overrun,
     /// `returned`.
     Returned,
-    /// `settled` and `returned` together.
+    /// The sum of `settled` and `returned`.
     SettledAndReturned,
 }
 

@@ -1,4 +1,4 @@
-//! Sessions: which runs of which nodes may speak, and what each said last.
+//! Sessions: which node processes may hold leases, and the last batch of each.
 
 use serde::{Deserialize, Serialize};
 
@@ -10,11 +10,10 @@ use super::regions::Borrower;
 use crate::fault::{self, Fault};
 use crate::time::Timestamp;
 
-/// A node may spend its leases for this long after it asked for them; any batch renews them all. It bounds how long a node
-/// that is cut off goes on with a revoked key, a lowered limit or an old price.
+/// A node may spend its leases for this long after sending a batch; every batch renews all of them. This bounds how
+/// long a disconnected node keeps using a revoked key, an old limit or an old price.
 pub const VALIDITY_MS: u64 = 30_000;
-/// A session is fenced when its validity is over on the slowest clock that is believed possible (200 parts in a million),
-/// and a second more.
+/// A session is fenced one second after its validity ends on the slowest plausible clock (a drift of 200 ppm).
 pub const FENCED_AFTER_MS: u64 = VALIDITY_MS + VALIDITY_MS * 400 / 1_000_000 + 1_000;
 
 /// One run of a node's process.
@@ -23,31 +22,31 @@ pub(crate) struct Session {
     pub(crate) node: NodeId,
     pub(crate) incarnation: u64,
     pub(crate) last_sequence: u64,
-    /// Said again if the same batch comes again.
+    /// Returned again if the batch is resent.
     pub(crate) last_answer: Option<Answer>,
     pub(crate) heard_at: Timestamp,
     pub(crate) standing: Standing,
 }
 
-/// What a session may do.
+/// What a session is allowed to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Standing {
-    /// Spend, and ask for more.
+    /// Active: the session may spend and request more.
     Speaks,
-    /// Silent for so long that it may not spend any more. What it holds stays counted, but nobody waits for it. It goes on
-    /// once it speaks again.
+    /// Unresponsive for so long that it may no longer spend. Its leases stay outstanding, but no request waits for
+    /// them. Its next batch reactivates it.
     Fenced,
-    /// A newer run of its node has begun: a node runs once, so this process is gone. What it sent may still arrive, and the
-    /// newer run says the rest in its name; it settles, and is granted nothing.
+    /// A newer process of the node has started, so this one is gone. Its batches may still arrive, and the newer
+    /// process reports the rest on its behalf. It can settle but gets no grants.
     Superseded,
-    /// Its node was forgotten, and its leases are forfeited. Should its process live and speak, it needs another session, and
-    /// this one is closed. Should the node start again, that run settles what this one's journal has still to tell: it is
-    /// superseded then.
+    /// The node was forgotten and its leases were forfeited. If the process is alive and sends a batch, this session is
+    /// closed and it needs a new one. If the node restarts, this session becomes superseded, and the new process
+    /// settles the rest of its journal.
     Forgotten,
 }
 
 impl Standing {
-    /// After a batch.
+    /// The status after a batch is received.
     pub(super) const fn heard(self) -> Self {
         match self {
             Self::Speaks | Self::Fenced => Self::Speaks,
@@ -56,13 +55,13 @@ impl Standing {
     }
 }
 
-/// Whether it only settles.
+/// Whether the session can only settle.
 pub(super) fn is_superseded(session: Option<&Session>) -> bool {
     session.is_none_or(|session| session.standing == Standing::Superseded)
 }
 
 impl Session {
-    /// Whether it is this run, and that may still speak.
+    /// Whether this is the live session of the given process.
     fn is_run(&self, node: NodeId, incarnation: u64) -> bool {
         let may_speak = matches!(self.standing, Standing::Speaks | Standing::Fenced);
         self.node == node && self.incarnation == incarnation && may_speak
@@ -70,7 +69,7 @@ impl Session {
 }
 
 impl Ledger {
-    /// Opens a session, or names the one that this run of the node has already.
+    /// Opens a session, or returns the one that this incarnation already has.
     pub(super) fn open_session(&mut self, node: NodeId, incarnation: u64) -> Outcome {
         let newest = self.incarnations.get(&node).copied();
         let known = self.sessions.iter().find(|(_, one)| one.is_run(node, incarnation)).map(|(id, _)| *id);
@@ -93,7 +92,7 @@ impl Ledger {
         Outcome::SessionOpened { session, earlier: self.unfinished(node, session) }
     }
 
-    /// Those of forgotten nodes make room, the oldest first.
+    /// Whether another session fits. If the table is full, first evicts the oldest session of a forgotten node.
     pub(super) fn has_room_for_session(&mut self) -> bool {
         if self.sessions.len() >= MOST_SESSIONS {
             let oldest = self.sessions.iter().find(|(_, one)| one.standing == Standing::Forgotten);
@@ -127,7 +126,7 @@ impl Ledger {
         session
     }
 
-    /// What earlier runs of `node` left open.
+    /// The sessions that earlier processes of `node` left open.
     fn unfinished(&self, node: NodeId, but: SessionId) -> Vec<Unfinished> {
         let earlier = self.sessions.iter().filter(|(id, one)| one.node == node && **id != but);
         earlier
@@ -159,12 +158,12 @@ impl Ledger {
         self.held.get(&session).into_iter().flatten().copied()
     }
 
-    /// Whether a session was heard of lately, so that it may be waited for.
+    /// Whether a session has sent a batch recently, so that requests may wait for its leases.
     pub fn speaks(&self, session: SessionId) -> bool {
         self.sessions.get(&session).is_some_and(|session| session.standing == Standing::Speaks)
     }
 
-    /// Ends a session. What its leases still hold is forfeited: counted as spent, since it may have been.
+    /// Ends a session. The balance of its leases is forfeited: it may have been spent, so it counts as spent.
     pub(super) fn close_session(&mut self, session: SessionId) -> Outcome {
         if !self.sessions.contains_key(&session) {
             return Outcome::Rejected(Rejected::UnknownSession);
@@ -182,8 +181,8 @@ impl Ledger {
         self.held.remove(&session);
     }
 
-    /// Ends all sessions of a node. What they have not told is not lost yet: they are remembered, so that the node's next run
-    /// can tell it, if there is one.
+    /// Forfeits the leases of all of a node's sessions. The sessions are kept, so that the node's next process, if
+    /// there is one, can still report their usage.
     pub(super) fn forget_node(&mut self, node: NodeId) -> Outcome {
         if !self.incarnations.contains_key(&node) {
             return Outcome::Rejected(Rejected::UnknownNode);
@@ -200,7 +199,7 @@ impl Ledger {
         Outcome::Done
     }
 
-    /// Fences sessions that were silent for too long.
+    /// Fences sessions that have been unresponsive for too long.
     pub(super) fn fence_silent(&mut self) {
         let now = self.now;
         let silent =

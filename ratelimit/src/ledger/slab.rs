@@ -1,19 +1,19 @@
-//! Values by number, found in one step. Places are used again in an order that is part of the state, so that every member
-//! hands out the same numbers.
+//! A slab allocator with generations. The order in which slots are reused is part of the state, so that every member
+//! assigns the same slots.
 
 use serde::{Deserialize, Serialize};
 
-/// A vector with holes.
+/// A vector with reusable slots.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Slab<T> {
     pub(super) places: Vec<Place<T>>,
-    /// Empty places, the next one to use last.
+    /// A stack of vacant slots.
     pub(super) empty: Vec<u32>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Place<T> {
-    /// How often this place was emptied.
+    /// How many times this slot was vacated.
     generation: u32,
     pub(super) value: Option<T>,
 }
@@ -25,7 +25,7 @@ impl<T> Default for Slab<T> {
 }
 
 impl<T> Slab<T> {
-    /// Where the next value will go. None when every number is taken.
+    /// Stores a value and returns its slot. `None` if no slot is left.
     pub(crate) fn insert(&mut self, value: T) -> Option<u32> {
         if let Some(slot) = self.empty.pop() {
             self.places[slot as usize].value = Some(value);
@@ -36,7 +36,7 @@ impl<T> Slab<T> {
         Some(slot)
     }
 
-    /// Takes a value out.
+    /// Removes a value and vacates its slot.
     pub(crate) fn remove(&mut self, slot: u32) -> Option<T> {
         let place = self.places.get_mut(slot as usize)?;
         let value = place.value.take()?;
@@ -53,12 +53,12 @@ impl<T> Slab<T> {
         self.places.get_mut(slot as usize)?.value.as_mut()
     }
 
-    /// How often `slot` was emptied.
+    /// How many times `slot` was vacated.
     pub(crate) fn generation(&self, slot: u32) -> u32 {
         self.places.get(slot as usize).map_or(0, |place| place.generation)
     }
 
-    /// Whether there is a place of that number, full or empty.
+    /// Whether `slot` exists, occupied or not.
     pub(crate) const fn has_place(&self, slot: u32) -> bool {
         (slot as usize) < self.places.len()
     }
@@ -67,7 +67,7 @@ impl<T> Slab<T> {
         self.places.len() - self.empty.len()
     }
 
-    /// All values, by number.
+    /// All values in slot order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (u32, &T)> {
         (0_u32..).zip(&self.places).filter_map(|(slot, place)| Some((slot, place.value.as_ref()?)))
     }
@@ -77,12 +77,12 @@ impl<T> std::ops::Index<u32> for Slab<T> {
     type Output = T;
 
     fn index(&self, slot: u32) -> &T {
-        self.get(slot).expect("a number that this ledger handed out and did not take back")
+        self.get(slot).expect("the ledger only refers to occupied slots")
     }
 }
 
 impl<T> std::ops::IndexMut<u32> for Slab<T> {
     fn index_mut(&mut self, slot: u32) -> &mut T {
-        self.get_mut(slot).expect("a number that this ledger handed out and did not take back")
+        self.get_mut(slot).expect("the ledger only refers to occupied slots")
     }
 }

@@ -1,5 +1,5 @@
-//! The whole ledger as sections of a snapshot, and back. Two members with the same state write the same bytes; what is read
-//! back is checked before it counts.
+//! Writes and restores the ledger as snapshot sections. Members with the same state write the same bytes, and a
+//! restored ledger is checked before use.
 
 use std::io::{Read, Write};
 
@@ -14,10 +14,10 @@ use crate::unit::Amount;
 use crate::wire::bytes;
 use crate::wire::snapshot::{Chunk, Reader, SnapshotError, Writer};
 
-/// The ledger's sections have lower numbers, and will: the rest is for what else is in the same snapshot.
+/// The ledger's section numbers always stay below this. Higher ones are for other data in the same snapshot.
 pub const SECTIONS: u8 = 100;
 
-/// Sections, in the order in which they are written. Numbers are for ever.
+/// Sections in write order. The numbers are part of the format and must never change.
 const HEAD: u8 = 1;
 const BUDGETS: u8 = 2;
 const SESSIONS: u8 = 3;
@@ -29,11 +29,11 @@ const EMPTY_LEASES: u8 = 8;
 const FORFEITED: u8 = 9;
 const OVERRUNS: u8 = 10;
 const ADJUSTMENTS: u8 = 11;
-/// Since data format 3. It is one value, in pieces.
+/// A single value, split into chunks. Since data format 3.
 const REGIONS: u8 = 12;
 const PIECE_BYTES: usize = 64 << 10;
 
-/// What is not a list.
+/// The ledger's scalar fields.
 #[derive(Serialize, Deserialize)]
 struct Head {
     now: Timestamp,
@@ -41,16 +41,16 @@ struct Head {
     next_session: u32,
 }
 
-/// A snapshot that can't be taken.
+/// The reason that a snapshot cannot be restored.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RestoreError {
-    /// The bytes are not those of a snapshot, or were changed.
+    /// The bytes are not a snapshot, or are corrupted.
     Unreadable(SnapshotError),
-    /// They are, and tell of a ledger that can't be.
+    /// The snapshot is readable but violates the ledger's invariants.
     Inconsistent(Violation),
 }
 
-/// A ledger that is being read back, chunk by chunk: for a snapshot that holds more than a ledger.
+/// Restores a ledger chunk by chunk, from a snapshot that also contains other data.
 pub struct Restoring {
     ledger: Ledger,
     seed: u64,
@@ -58,12 +58,12 @@ pub struct Restoring {
 }
 
 impl Restoring {
-    /// Nothing was read yet. The seed is as for [`Ledger::new`].
+    /// Starts with an empty ledger. See [`Ledger::new`] for `seed`.
     pub fn new(seed: u64) -> Self {
         Self { ledger: Ledger::new(seed), seed, regions: Vec::new() }
     }
 
-    /// Reads a chunk of one of the ledger's sections.
+    /// Restores a chunk of one of the ledger's sections.
     pub fn take(&mut self, chunk: &Chunk) -> Result<(), SnapshotError> {
         if chunk.section == REGIONS {
             self.regions.extend(chunk.items::<Vec<u8>>()?.concat());
@@ -72,7 +72,7 @@ impl Restoring {
         self.ledger.take(chunk)
     }
 
-    /// The ledger, once the snapshot's end was read.
+    /// Checks and returns the ledger. Call this after the end of the snapshot was read.
     pub fn finish(self) -> Result<Ledger, Violation> {
         let Self { mut ledger, seed, regions } = self;
         if !regions.is_empty() {
@@ -128,7 +128,7 @@ impl Ledger {
         rows.write(out)
     }
 
-    /// Reads a ledger back from a snapshot that has nothing else in it. The seed is as for [`Ledger::new`].
+    /// Restores a ledger from a snapshot that contains nothing else. See [`Ledger::new`] for `seed`.
     pub fn read<R: Read>(reader: &mut Reader<R>, seed: u64) -> Result<Self, RestoreError> {
         let mut restoring = Restoring::new(seed);
         while let Some(chunk) = reader.chunk().map_err(RestoreError::Unreadable)? {
@@ -159,7 +159,7 @@ impl Ledger {
         Ok(())
     }
 
-    /// Makes anew what is derived and therefore not part of a snapshot.
+    /// Rebuilds the derived indexes, which snapshots do not store.
     fn derive(&mut self, seed: u64) -> Result<(), Violation> {
         self.buckets.expect_sound("buckets")?;
         self.leases.expect_sound("leases")?;
@@ -176,7 +176,7 @@ impl Ledger {
             self.held.entry(lease.session).or_default().insert(slot);
         }
         match self.leases.iter().find(|(_, lease)| self.buckets.get(lease.bucket).is_none()) {
-            Some((slot, lease)) => Err(Violation(format!("lease {slot} is of no bucket: {lease:?}"))),
+            Some((slot, lease)) => Err(Violation(format!("lease {slot} has no bucket: {lease:?}"))),
             None => Ok(()),
         }
     }
@@ -191,7 +191,7 @@ fn all<W: Write, T: Serialize>(
 }
 
 impl<T> Slab<T> {
-    /// Whether its empty places are those that are empty.
+    /// Checks that the vacant list names exactly the vacant slots.
     fn expect_sound(&self, what: &str) -> Result<(), Violation> {
         let holes = self.places.iter().filter(|place| place.value.is_none()).count();
         let mut listed = self.empty.clone();
@@ -201,7 +201,7 @@ impl<T> Slab<T> {
         if listed.len() == holes && self.empty.len() == holes && listed.iter().all(empty) {
             Ok(())
         } else {
-            Err(Violation(format!("{what}: {holes} places are empty, {} are listed", self.empty.len())))
+            Err(Violation(format!("{what}: {holes} vacant slots, but {} listed", self.empty.len())))
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What others may see of the ledger: lists of budgets, buckets and leases as they are now.
+//! Read-only views of the ledger's budgets, buckets, leases and sessions.
 
 use std::ops::Range;
 
@@ -14,39 +14,40 @@ use crate::budget::{BucketName, Budget, BudgetId};
 use crate::time::{Span, Timestamp};
 use crate::unit::Amount;
 
-/// A bucket as it is now.
+/// The current state of a bucket.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BucketView {
-    /// Its name.
+    /// The bucket's name.
     pub name: BucketName,
-    /// Its window.
+    /// The bucket's window.
     pub window: Span,
-    /// The limit and what operators added: for rolling windows, what was made free so far.
+    /// The limit plus adjustments. For a rolling window, the total refilled so far takes the place of the limit.
     pub allowed: i128,
-    /// Spent, forfeits included.
+    /// Total spend, including forfeits.
     pub spent: Amount,
-    /// The part of it that sessions which were never heard of again may have spent.
+    /// The part of `spent` that lost sessions forfeited.
     pub forfeited: Amount,
-    /// Out on nodes' leases, or with a region that is silent.
+    /// Leased to nodes, or held by an unresponsive region.
     pub outstanding: Amount,
-    /// Left to be granted; below zero in debt.
+    /// Available to grant. Negative if the bucket is in debt.
     pub free: i128,
-    /// What operators added or took, and debts of earlier windows.
+    /// Net operator adjustments, minus debts from earlier windows.
     pub adjusted: i64,
-    /// What it lacks to be whole: what was spent and not given back by an operator, or by time where it rolls.
+    /// The amount by which the bucket is short of full: spend that was neither credited nor refilled.
     pub missing: Amount,
-    /// When it is whole again, if nothing more is spent: its window's end, or when a rolling one is full.
+    /// When the bucket is full again if nothing more is spent: at the window's end, or when a rolling bucket has
+    /// refilled.
     pub whole: Timestamp,
 }
 
-/// A lease as it is now.
+/// The current state of a lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeaseView {
-    /// Its holder.
+    /// The holder.
     pub session: SessionId,
-    /// Its amounts.
+    /// The lease's totals.
     pub record: LeaseRecord,
-    /// Whether its holder has been silent for too long.
+    /// Whether the holder has been unresponsive for too long.
     pub fenced: bool,
 }
 
@@ -56,28 +57,28 @@ impl Ledger {
         self.now
     }
 
-    /// All budgets in force.
+    /// All budgets that are not deleted.
     pub fn budgets(&self) -> impl Iterator<Item = (BudgetId, &Budget)> {
         self.budgets.iter().filter(|(_, entry)| !entry.deleted).map(|(id, entry)| (*id, &entry.budget))
     }
 
-    /// The budget of that name.
+    /// Looks up a budget by name.
     pub fn budget(&self, name: &str) -> Option<(BudgetId, &Budget)> {
         let id = *self.names.get(name)?;
         Some((id, &self.budgets.get(&id)?.budget))
     }
 
-    /// The budget of that number, also one that was deleted and is remembered.
+    /// Looks up a budget by ID, including deleted budgets that are still kept.
     pub fn numbered(&self, id: BudgetId) -> Option<&Budget> {
         self.budgets.get(&id).map(|entry| &entry.budget)
     }
 
-    /// Calendars whose known windows end before `by`: time to propose more boundaries.
+    /// Calendar budgets whose known windows end before `by`, and so need more boundaries.
     pub fn running_out(&self, by: Timestamp) -> impl Iterator<Item = &Budget> {
         self.budgets().map(|(_, budget)| budget).filter(move |budget| budget.window.runs_out_before(by))
     }
 
-    /// The bucket of that name in the window that starts at `start`, while it is open.
+    /// The open bucket with this name whose window begins at `start`.
     pub fn bucket(&self, name: &BucketName, start: Timestamp) -> Option<BucketView> {
         let sought = Sought { budget: name.budget, key: &name.key, start };
         self.index.find(sought, &self.buckets).map(|slot| self.view(slot))
@@ -88,14 +89,14 @@ impl Ledger {
         self.buckets.iter().map(|(slot, _)| self.view(slot))
     }
 
-    /// The same as they are `at` a later moment, if nothing happens until then: rolling windows go on to fill.
+    /// Like [`Ledger::bucket`], but with a rolling window refilled up to the later time `at`.
     pub fn bucket_at(&self, name: &BucketName, start: Timestamp, at: Timestamp) -> Option<BucketView> {
         let sought = Sought { budget: name.budget, key: &name.key, start };
         let slot = self.index.find(sought, &self.buckets)?;
         Some(self.view_at(slot, at))
     }
 
-    /// Open buckets as they are `at` a later moment: those of some places, and the place to go on at, if there is one.
+    /// The open buckets in a range of slots, refilled up to `at`, and the next slot to read, if any.
     pub fn buckets_at(&self, at: Timestamp, places: Range<u32>) -> (Vec<BucketView>, Option<u32>) {
         let next = Some(places.end).filter(|next| self.buckets.has_place(*next));
         let places = places.take_while(|slot| self.buckets.has_place(*slot));
@@ -103,13 +104,13 @@ impl Ledger {
         (there.map(|slot| self.view_at(slot, at)).collect(), next)
     }
 
-    /// What a session holds and has not told of, lease by lease.
+    /// The outstanding amount of each of a session's leases.
     pub fn outstanding(&self, session: SessionId) -> impl Iterator<Item = (BudgetId, Amount)> {
         let leases = self.leases_of(session).map(|slot| &self.leases[slot]);
         leases.map(|lease| (self.buckets[lease.bucket].budget, lease.outstanding()))
     }
 
-    /// What a session was asked to give back and has not spoken of since. Who comes back may never have heard it.
+    /// The recalls that a session has not replied to. A session that reconnects may have missed them.
     pub fn recalled(&self, session: SessionId) -> Vec<Nudge> {
         let is_due = |slot: &u32| {
             let lease = &self.leases[*slot];
@@ -168,24 +169,24 @@ impl Ledger {
         }
     }
 
-    /// The windows of a budget that are closed, the oldest as one sum.
+    /// A budget's closed windows: the merged total of the oldest ones, and the recent ones individually.
     pub fn closed(&self, budget: BudgetId) -> (Closed, Vec<Closed>) {
         self.budgets.get(&budget).map_or((Closed::NOTHING, Vec::new()), |entry| {
             (entry.earlier, entry.closed.values().copied().collect())
         })
     }
 
-    /// Who spent what.
+    /// The usage table.
     pub const fn rows(&self) -> &Rows {
         &self.rows
     }
 
-    /// Operators' entries, the oldest first.
+    /// Operator adjustments, oldest first.
     pub fn adjustments(&self) -> impl Iterator<Item = &Booked> {
         self.adjustments.iter()
     }
 
-    /// Open sessions: which node, which run of it, the last batch, and whether nobody waits for it any more.
+    /// Open sessions, as (session, node, incarnation, last sequence number, is inactive).
     pub fn sessions(&self) -> impl Iterator<Item = (SessionId, NodeId, u64, u64, bool)> {
         let open = self.sessions.iter().filter(|(_, one)| one.standing != Standing::Forgotten);
         open.map(|(id, one)| {
@@ -193,8 +194,8 @@ impl Ledger {
         })
     }
 
-    /// Sessions of nodes that were forgotten and did not come back: which node, which run of it, and the last batch. What
-    /// their requests did cost and was not told yet is missing in the rows, while buckets count all that they held.
+    /// Sessions of forgotten nodes that have not returned, as (session, node, incarnation, last sequence number). Their
+    /// unreported usage is missing from the rows, but buckets count their whole leases as spent.
     pub fn forgotten(&self) -> impl Iterator<Item = (SessionId, NodeId, u64, u64)> {
         let forgotten = self.sessions.iter().filter(|(_, one)| one.standing == Standing::Forgotten);
         forgotten.map(|(id, one)| (*id, one.node, one.incarnation, one.last_sequence))

@@ -1,9 +1,9 @@
-//! From the budgets that operators want to the commands that make the ledger's those.
+//! Computes the commands that reconcile the ledger's budgets with the configured ones.
 //!
-//! A budget that nobody wants any more is put away before it is deleted: it keeps its number and covers nobody. So one that
-//! was missing for a moment, or for a day, comes back to what was spent of it, and nodes to their leases. It is deleted once
-//! no bucket of it is open, which is when its windows are over; earlier only for lack of room, or for another budget that
-//! takes its name and can't go on with what it counted.
+//! A budget that is no longer configured is retired before it is deleted: it keeps its ID but matches no request. If it
+//! returns a moment or a day later, it keeps its spend, and nodes keep their leases. It is deleted when it has no open
+//! buckets, that is, when its windows have ended. It is deleted earlier only if capacity runs short, or if an
+//! incompatible budget takes its name.
 
 use std::collections::BTreeMap;
 
@@ -15,14 +15,14 @@ use crate::budget::{Budget, BudgetId};
 use crate::time::{DAY_MS, Timestamp};
 use crate::window::Window;
 
-/// A calendar that ends sooner is made longer.
+/// A calendar that ends within this time is extended.
 const AHEAD_MS: u64 = 7 * DAY_MS;
-/// With more buckets open, those of budgets that were put away go.
+/// Above this many open buckets, retired budgets are deleted.
 const CROWDED: usize = MOST_BUCKETS / 4 * 3;
 
 impl Ledger {
-    /// What to propose so that the budgets in force are those that are `wanted`. Each comes with the boundaries of its
-    /// calendar from `now` on.
+    /// The commands to propose so that the ledger's budgets equal `desired`. Each desired budget must carry its
+    /// calendar boundaries from `now` on.
     pub fn towards(&self, wanted: Vec<Budget>, now: Timestamp) -> Vec<Command> {
         let now = now.max(self.now);
         let mut unwanted: BTreeMap<&str, (BudgetId, &Budget)> =
@@ -47,7 +47,7 @@ impl Ledger {
                 Some(Command::DeleteBudget { name: name.clone() })
             }
         });
-        // First, so that there is room for those that are wanted.
+        // Removals come first, to free capacity for the desired budgets.
         gone.chain(changes).collect()
     }
 }
@@ -69,7 +69,7 @@ fn change(known: Option<&Budget>, wanted: Budget, now: Timestamp, commands: &mut
     }
 }
 
-/// Whether two definitions promise the same: boundaries of a calendar aside, which are the same one looked at from elsewhere.
+/// Whether two definitions are equal, ignoring calendar boundaries, which depend on when they were computed.
 fn same(known: &Budget, wanted: &Budget) -> bool {
     let without_boundaries = |budget: &Budget| {
         let mut budget = budget.clone();

@@ -1,5 +1,5 @@
-//! One bucket's allotment: the balance of its current lease, swapped when the window rolls over, and the last refusal. Whoever
-//! serves a consumer keeps its allotments, so that a request looks nothing up.
+//! An allotment: a node's current lease on one bucket, which is swapped when the window ends, and its cached denials.
+//! Callers keep a consumer's allotments, so that a request needs no lookup.
 
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 
@@ -14,64 +14,65 @@ use crate::ledger::command::LeaseId;
 use crate::time::NodeTime;
 use crate::unit::{Amount, MOST_AMOUNT, Unit};
 
-/// What a wallet must know of a budget.
+/// The parts of a budget's definition that a wallet needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Terms {
-    /// What is counted.
+    /// The unit that is counted.
     pub unit: Unit,
-    /// How exactly it is kept.
+    /// How strictly the limit is enforced.
     pub enforcement: Enforcement,
-    /// How much there is in a window: a first lease is a share of it.
+    /// The limit per window. The first lease is a fraction of it.
     pub limit: Amount,
 }
 
 impl Terms {
-    /// What may be spent without a lease.
+    /// The amount that may be spent without a lease.
     pub(super) fn allowance(&self) -> Amount {
         match self.enforcement {
             Enforcement::Strict if fault::planted(Fault::LimitByHearsay) => self.limit,
             Enforcement::Strict => 0,
             Enforcement::Bounded { per_node } if per_node < MOST_AMOUNT => per_node,
-            Enforcement::Bounded { .. } => MOST_AMOUNT - 1, // More is a shadow's alone.
+            Enforcement::Bounded { .. } => MOST_AMOUNT - 1, // The maximum itself identifies a shadow budget.
             Enforcement::Shadow => MOST_AMOUNT,
         }
     }
 }
 
-/// What a request needs of one allotment.
+/// The amount that a request needs from one allotment.
 #[derive(Clone, Copy, Debug)]
 pub struct Part<'a> {
     /// The allotment.
     pub allotment: &'a Arc<Allotment>,
-    /// How much, in the unit of its budget. A hold is of at least 1: one of nothing could not keep its lease open.
+    /// The amount in the budget's unit. At least 1 is reserved, because an empty reservation would not keep its lease
+    /// open.
     pub amount: Amount,
 }
 
-/// A lease in its allotment. Holds keep it, also after the allotment went on to another.
+/// A shared handle to one lease. Reservations keep it after the allotment has switched to another lease.
 #[derive(Debug)]
 pub(super) struct Leased {
     pub(super) balance: Balance,
-    /// Known once the ledger has answered.
+    /// Set when the ledger grants the lease.
     pub(super) id: OnceLock<LeaseId>,
-    /// Its allotment's place in the reporter's list.
+    /// The allotment's index in the reporter.
     pub(super) place: u32,
     pub(super) allotment: Weak<Allotment>,
     pub(super) notes: Arc<Notes>,
 }
 
-/// A refusal because others hold what is left is believed for this long: about a request's length.
+/// How long a denial is cached when other nodes hold the remainder: about the duration of a request.
 pub(super) const HELD_MS: u64 = 250;
 
-/// Who takes.
+/// A request's access to the amount set aside for the first waiter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Claim {
-    /// A request that has not waited: it leaves what is kept for the first one that does.
+    /// A request that has not waited. It cannot use that amount.
     New,
-    /// That first one, and requests that run and need more.
+    /// The first waiter, or a running request that extends its reservation.
     First,
 }
 
-/// See the file's purpose.
+/// A node's leases for one bucket.
 #[derive(Debug)]
 pub struct Allotment {
     name: BucketName,
@@ -80,9 +81,9 @@ pub struct Allotment {
     terms: Mutex<Terms>,
     denials: Mutex<Denials>,
     is_denied: AtomicBool,
-    /// Requests that found nothing to take since the wallet began.
+    /// Requests that found too little balance, since the wallet was created.
     misses: AtomicU64,
-    /// What requests wait for that found too little.
+    /// The total amount that requests are waiting for.
     wanted: AtomicU64,
 }
 
@@ -106,60 +107,60 @@ impl Allotment {
         })
     }
 
-    /// Which bucket it pays from.
+    /// The bucket that the allotment pays from.
     pub fn name(&self) -> &BucketName {
         &self.name
     }
 
-    /// What is known of its budget.
+    /// The budget's terms.
     pub fn terms(&self) -> Terms {
         lock(&self.terms).clone()
     }
 
-    /// How much there is in a window.
+    /// The budget's limit per window.
     pub(super) fn limit(&self) -> Amount {
         lock(&self.terms).limit
     }
 
-    /// What could be taken from it now without asking anybody.
+    /// The amount that can be reserved now without asking the ledger.
     pub fn avail(&self, now: NodeTime) -> Amount {
         let current = self.current.load();
         let leased = if current.is_usable(now) { current.balance.lease.avail() } else { 0 };
         leased.saturating_add(current.balance.allowance.avail())
     }
 
-    /// What its lease has of the bucket, spent or not.
+    /// The size of the current lease, including what was spent.
     pub fn leased(&self) -> Amount {
         let parts = self.current.load().balance.lease.parts();
         parts.granted.saturating_sub(parts.withdrawn)
     }
 
-    /// The same, but nothing once the lease's window is over.
+    /// Like [`Allotment::leased`], but 0 outside the lease's window.
     pub fn leased_at(&self, now: NodeTime) -> Amount {
         if self.current.load().balance.is_open_at(now) { self.leased() } else { 0 }
     }
 
-    /// What requests wait for, which others find gone in a moment.
+    /// The total amount that requests are waiting for. It will soon be unavailable to others.
     pub fn wanted(&self) -> Amount {
         self.wanted.load(Ordering::Relaxed)
     }
 
-    /// A request begins to wait for this much. It must say so when it has ended.
+    /// Records that a request is waiting for `amount`. Must be paired with [`Allotment::end_wait`].
     pub fn begin_wait(&self, amount: Amount) {
         self.wanted.fetch_add(amount, Ordering::Relaxed);
     }
 
-    /// It waits no more.
+    /// Records that the request has stopped waiting.
     pub fn end_wait(&self, amount: Amount) {
         self.wanted.fetch_sub(amount, Ordering::Relaxed);
     }
 
-    /// Whether requests that run now hold something of its lease.
+    /// Whether running requests have reserved part of the current lease.
     pub fn is_held(&self) -> bool {
         self.current.load().balance.lease.parts().held().is_some_and(|held| held > 0)
     }
 
-    /// Requests that found nothing to take since the wallet began.
+    /// Requests that found too little balance, since the wallet was created.
     pub fn misses(&self) -> u64 {
         self.misses.load(Ordering::Relaxed)
     }
@@ -168,7 +169,7 @@ impl Allotment {
         *lock(&self.terms) = terms.clone();
     }
 
-    /// A balance without a lease, for this allotment.
+    /// Creates a balance that has no lease yet.
     pub(super) fn fresh(self: &Arc<Self>, allowance: Amount, notes: &Arc<Notes>) -> Arc<Leased> {
         Arc::new(Leased {
             balance: Balance::new(allowance),
@@ -179,7 +180,7 @@ impl Allotment {
         })
     }
 
-    /// Takes all of `amount` or says why not.
+    /// Takes all of `amount`, or returns the reason for refusing.
     pub(super) fn take(
         &self,
         amount: Amount,
@@ -211,7 +212,7 @@ impl Allotment {
         }
     }
 
-    /// Whether this is known not to be had.
+    /// The cached denial that applies to `query`, if any.
     fn denied(&self, sought: Sought, now: NodeTime) -> Option<Denied> {
         if !self.is_denied.load(Ordering::Acquire) {
             return None;
@@ -220,7 +221,7 @@ impl Allotment {
         lock(&self.denials).of(sought, limit, now)
     }
 
-    /// Whether there is known to be less than was needed.
+    /// Whether the bucket was recently unable to meet a need.
     pub(super) fn is_scant(&self, now: NodeTime) -> bool {
         self.is_denied.load(Ordering::Acquire) && lock(&self.denials).has_any(now)
     }
@@ -230,7 +231,7 @@ impl Allotment {
         self.is_denied.store(true, Ordering::Release);
     }
 
-    /// So much of a need was granted.
+    /// Updates the cached denials after `need` was granted.
     pub(super) fn granted(&self, need: Amount, now: NodeTime) {
         let mut denials = lock(&self.denials);
         denials.granted(need, now);
@@ -273,7 +274,7 @@ impl Leased {
         self.note_spent();
     }
 
-    /// The reporter should look: something was spent, or a lease that ends has one hold less.
+    /// Tells the reporter that something was spent, or that a closing lease has one reservation fewer.
     fn note_spent(&self) {
         if self.balance.notice_spent() {
             self.notes.note_spent(self.place, self.balance.pace());

@@ -1,20 +1,20 @@
-//! One lease as its node spends it: a few atomics in a cache line of their own, no lock.
+//! The lock-free balance of one lease on its node: a few atomics in their own cache line.
 //!
 //! ```text
 //!   granted ─┬─ avail ──take──▶ held ──settle──▶ spent
 //!            │    ▲──────────────┘ give back
-//!            └─ withdrawn (deducted here before the ledger hears of it)
+//!            └─ withdrawn (deducted here before it is reported to the ledger)
 //! ```
 //!
-//! What is held is not stored. It is `granted - withdrawn - spent - avail`, so no two counters can disagree on it. `granted`
-//! and `withdrawn` are written by one owner (the reporter); all else by any thread.
+//! The held amount is not stored. It is `granted - withdrawn - spent - avail`, so no two counters can disagree about
+//! it. Only the reporter writes `granted` and `withdrawn`. Any thread may write the others.
 
 use super::sync::{AtomicBool, AtomicU64, Ordering};
 use crate::fault::{self, Fault};
 use crate::time::NodeTime;
 use crate::unit::{Amount, MOST_AMOUNT};
 
-/// One amount that can be taken from: a lease, or the allowance of a budget that need not wait for leases.
+/// The counters of a lease, or of the allowance of a budget that does not wait for leases.
 #[derive(Debug)]
 pub struct Account {
     avail: AtomicU64,
@@ -23,28 +23,28 @@ pub struct Account {
     withdrawn: AtomicU64,
 }
 
-/// An account's parts at some moment. While other threads are at work they need not be of one moment.
+/// A reading of an account's counters. It is not atomic while other threads update them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Parts {
-    /// Granted in all.
+    /// Total granted.
     pub granted: Amount,
-    /// Taken back out in all.
+    /// Total withdrawn.
     pub withdrawn: Amount,
-    /// Spent in all.
+    /// Total spent.
     pub spent: Amount,
-    /// Free to be taken.
+    /// Available to reserve.
     pub avail: Amount,
 }
 
 impl Parts {
-    /// Taken, and neither spent nor given back. None if more is accounted for than was granted.
+    /// The amount currently reserved. `None` if the other counters exceed `granted`.
     pub fn held(&self) -> Option<Amount> {
         self.granted.checked_sub(self.withdrawn)?.checked_sub(self.spent)?.checked_sub(self.avail)
     }
 }
 
 impl Account {
-    /// An account with this much to take.
+    /// Creates an account with `granted` available.
     pub fn new(granted: Amount) -> Self {
         Self {
             avail: AtomicU64::new(granted),
@@ -54,7 +54,7 @@ impl Account {
         }
     }
 
-    /// Takes all of `amount` or nothing, and leaves `kept`. Says how much is left.
+    /// Takes all of `amount` or nothing, leaving at least `kept`. Returns the remainder.
     fn take(&self, amount: Amount, kept: Amount) -> Option<Amount> {
         let mut avail = self.avail.load(Ordering::Acquire);
         loop {
@@ -66,7 +66,7 @@ impl Account {
         }
     }
 
-    /// Takes what there is of `amount` beyond `kept`.
+    /// Takes up to `amount`, leaving at least `kept`. Returns the amount taken.
     fn take_up_to(&self, amount: Amount, kept: Amount) -> Amount {
         let mut avail = self.avail.load(Ordering::Acquire);
         loop {
@@ -94,22 +94,22 @@ impl Account {
         }
     }
 
-    /// Free to be taken.
+    /// The amount available to reserve.
     pub fn avail(&self) -> Amount {
         self.avail.load(Ordering::Acquire)
     }
 
-    /// Spent in all.
+    /// The total spent.
     pub fn spent(&self) -> Amount {
         self.spent.load(Ordering::Acquire)
     }
 
-    /// Taken back out in all.
+    /// The total withdrawn.
     pub fn withdrawn(&self) -> Amount {
         self.withdrawn.load(Ordering::Acquire)
     }
 
-    /// All parts.
+    /// Reads all counters.
     pub fn parts(&self) -> Parts {
         Parts {
             granted: self.granted.load(Ordering::Acquire),
@@ -119,7 +119,8 @@ impl Account {
         }
     }
 
-    /// Owner only: raises what was granted in all to `total`. Says by how much; 0 for an answer that was seen before.
+    /// Reporter only. Raises the granted total to `total` and returns the increase, which is 0 for a duplicate
+    /// response.
     pub fn grant(&self, total: Amount) -> Amount {
         let before = self.granted.load(Ordering::Acquire);
         let more = total.saturating_sub(before);
@@ -130,8 +131,8 @@ impl Account {
         more
     }
 
-    /// Owner only: takes up to `most` back out, for good. It can't be spent any more when this returns, so it may be
-    /// reported as returned (I3). Says how much it was.
+    /// Reporter only. Permanently withdraws up to `max` and returns the amount. It can no longer be spent, so it may be
+    /// reported as returned (invariant 3).
     pub fn withdraw(&self, most: Amount) -> Amount {
         let taken = self.take_up_to(most, 0);
         if taken > 0 {
@@ -143,7 +144,8 @@ impl Account {
         taken
     }
 
-    /// Owner only, and only where nobody is told of withdrawals: puts back what was withdrawn, then adds what was not.
+    /// Reporter only, and only if withdrawals are not reported. Adds `more`, first by undoing withdrawals and then as a
+    /// grant.
     pub(super) fn refill(&self, more: Amount) {
         let withdrawn = self.withdrawn();
         let back = withdrawn.min(more);
@@ -152,15 +154,15 @@ impl Account {
         self.grant(self.granted.load(Ordering::Acquire).saturating_add(more - back));
     }
 
-    /// Owner only: whether all that was granted is spent or withdrawn. Then nothing is held, nothing can be taken, and none
-    /// of that ever changes without a grant: `spent` only grows, and can't grow past the rest.
+    /// Reporter only. Whether everything granted is spent or withdrawn. Nothing is then held or available, and only a
+    /// grant can change that, because `spent` cannot decrease or exceed the total.
     pub fn is_exhausted(&self) -> bool {
         let total = self.granted.load(Ordering::Acquire) - self.withdrawn();
         self.spent() == total
     }
 }
 
-/// What a hold took from one balance.
+/// The amounts that a reservation took from one balance.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Taken {
     /// From the lease.
@@ -170,57 +172,58 @@ pub struct Taken {
 }
 
 impl Taken {
-    /// Both.
+    /// The sum of both amounts.
     pub const fn total(self) -> Amount {
         self.leased + self.lent
     }
 }
 
-/// What a settled hold did cost.
+/// The cost of a settled reservation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Paid {
-    /// Of the lease.
+    /// Paid from the lease.
     pub leased: Amount,
-    /// Beyond it: of the allowance, or as debt.
+    /// Paid beyond the lease: from the allowance, or as debt.
     pub overrun: Amount,
 }
 
-/// Whether the lease part of a balance may be taken from.
+/// The parts of a balance that a request may use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Usable {
-    /// It may, but for what is kept for the first request that waits.
+    /// The allowance and the lease, except for the amount set aside for the first waiter.
     Lease,
-    /// All of it.
+    /// The whole balance.
     KeptToo,
-    /// Only the allowance: the lease's window is not the current one, or the node was cut off for too long.
+    /// Only the allowance, because the lease's window is not current or the node was disconnected for too long.
     AllowanceOnly,
 }
 
-/// How soon the ledger hears of what is spent.
+/// How soon spend is reported to the ledger.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Pace {
-    /// With the next report.
+    /// With the next regular report.
     Usual,
-    /// Little is left of the bucket: its totals lag less.
+    /// Sooner, because the bucket is nearly exhausted.
     Soon,
 }
 
-/// A lease and what goes with it.
+/// A lease's account, with its allowance, debt and validity period.
 #[derive(Debug)]
 #[repr(align(128))]
 pub struct Balance {
-    /// What the ledger granted.
+    /// The amount that the ledger granted.
     pub lease: Account,
-    /// What may be spent beyond it: nothing for strict budgets, a stated amount for bounded ones, anything for shadows.
+    /// The amount that may be spent beyond the lease: 0 for strict budgets, `per_node` for bounded ones, unlimited for
+    /// shadow ones.
     pub allowance: Account,
-    /// What answers cost beyond their holds when neither lease nor allowance had it. Recorded, never forgiven.
+    /// Cost beyond reservations that neither the lease nor the allowance could pay. It is recorded and never forgiven.
     debt: AtomicU64,
     from: AtomicU64,
     until: AtomicU64,
-    /// Below this much the reporter should hear of it.
+    /// The reporter is notified when the available amount falls below this.
     low: AtomicU64,
     typical: AtomicU64,
-    /// What new requests leave for the first one that waits.
+    /// The amount set aside for the first waiter.
     kept: AtomicU64,
     low_told: AtomicBool,
     is_scarce: AtomicBool,
@@ -228,7 +231,7 @@ pub struct Balance {
 }
 
 impl Balance {
-    /// A balance without a lease.
+    /// Creates a balance without a lease.
     pub fn new(allowance: Amount) -> Self {
         Self {
             lease: Account::new(0),
@@ -268,10 +271,8 @@ impl Balance {
         None
     }
 
-    /// Ends a hold of `taken` that did cost `actual`. What it cost beyond the hold comes from the lease, then from the
-    /// allowance, and what still lacks is debt.
-    ///
-    /// Says what was paid: from the lease, and beyond it.
+    /// Settles a reservation of `taken` that cost `actual`. Any excess is paid from the lease, then from the allowance,
+    /// and the rest becomes debt.
     pub fn settle(&self, taken: Taken, actual: Amount) -> Paid {
         let actual = actual.min(MOST_AMOUNT);
         let beyond = actual.saturating_sub(taken.total());
@@ -279,7 +280,8 @@ impl Balance {
         paid.lent = (actual - paid.leased).min(taken.lent);
         let more = Taken { leased: self.lease.take_up_to(beyond, 0), lent: 0 };
         let more = Taken { lent: self.allowance.take_up_to(beyond - more.leased, 0), ..more };
-        // Debt and allowance before the lease: who sees the lease spent to its end has seen all that goes with it.
+        // Update debt and allowance first, so that a thread that sees the lease fully spent also sees their final
+        // values.
         self.owe(beyond - more.total());
         self.allowance.pay(paid.lent + more.lent);
         self.lease.pay(paid.leased + more.leased);
@@ -289,7 +291,7 @@ impl Balance {
         Paid { leased, overrun: actual - leased }
     }
 
-    /// Ends a hold that did cost nothing.
+    /// Releases a reservation that cost nothing.
     pub fn release(&self, taken: Taken) {
         self.allowance.give_back(taken.lent);
         self.lease.give_back(taken.leased);
@@ -309,87 +311,88 @@ impl Balance {
         }
     }
 
-    /// Spent beyond the lease.
+    /// The total spent beyond the lease.
     pub fn overrun(&self) -> Amount {
         self.allowance.spent().saturating_add(self.debt.load(Ordering::Acquire)).min(MOST_AMOUNT)
     }
 
-    /// Owner only: takes all back out. Holds that are open still settle into it.
+    /// Reporter only. Withdraws everything available. Open reservations can still settle.
     pub fn empty(&self) {
         self.lease.withdraw(Amount::MAX);
         self.allowance.withdraw(Amount::MAX);
     }
 
-    /// Owner only: whether nothing is held and nothing can be taken any more, for good.
+    /// Reporter only. Whether nothing is held or available, so that the totals are final.
     pub fn is_over(&self) -> bool {
         self.allowance.is_exhausted() && self.lease.is_exhausted()
     }
 
-    /// Owner only: when the lease may be spent on this node's clock, from the first to without the last.
+    /// Reporter only. Sets the period `from..until`, in node time, during which the lease may be spent.
     pub(super) fn open_between(&self, from: NodeTime, until: NodeTime) {
         self.from.store(from.0, Ordering::Release);
         self.until.store(until.0, Ordering::Release);
     }
 
-    /// Whether the lease's window is the current one, as far as this node knows.
+    /// Whether the lease's window is current, as far as this node knows.
     pub(super) fn is_open_at(&self, now: NodeTime) -> bool {
         self.from.load(Ordering::Acquire) <= now.0 && now.0 < self.until.load(Ordering::Acquire)
     }
 
-    /// From when on the lease may be spent.
+    /// The start of the period during which the lease may be spent.
     pub(super) fn from(&self) -> NodeTime {
         NodeTime(self.from.load(Ordering::Acquire))
     }
 
-    /// Until when.
+    /// The exclusive end of that period.
     pub(super) fn until(&self) -> NodeTime {
         NodeTime(self.until.load(Ordering::Acquire))
     }
 
-    /// What was last asked of it: how large a request is.
+    /// The size of the last request, used as the typical request size.
     pub(super) fn typical(&self) -> Amount {
         self.typical.load(Ordering::Relaxed)
     }
 
-    /// Owner only: below how much the reporter wants to hear of it, once.
+    /// Reporter only. Requests one notification when the available amount falls below `low`.
     pub(super) fn watch(&self, low: Amount) {
         self.low.store(low, Ordering::Relaxed);
         self.low_told.store(false, Ordering::Release);
     }
 
-    /// Whether the reporter should hear that little is left, and has not.
+    /// Returns true, once, when the reporter must be notified that the balance is low.
     pub(super) fn notice_low(&self, taken: Taken) -> bool {
         let low = taken.lent > 0 || self.lease.avail() < self.low.load(Ordering::Relaxed);
         low && !self.low_told.load(Ordering::Relaxed) && !self.low_told.swap(true, Ordering::AcqRel)
     }
 
-    /// Owner only: what new requests leave from now on.
+    /// Reporter only. Sets aside `amount` for the first waiter.
     pub(super) fn keep(&self, amount: Amount) {
         self.kept.store(amount, Ordering::Relaxed);
     }
 
-    /// What they leave.
+    /// The amount set aside for the first waiter.
     pub(super) fn kept(&self) -> Amount {
         self.kept.load(Ordering::Relaxed)
     }
 
-    /// Owner only: whether little is left of the bucket.
+    /// Reporter only. Sets whether the bucket is nearly exhausted.
     pub(super) fn set_scarce(&self, is_scarce: bool) {
         self.is_scarce.store(is_scarce, Ordering::Relaxed);
     }
 
-    /// How soon the ledger should hear of what is spent.
+    /// How soon spend should be reported.
     pub(super) fn pace(&self) -> Pace {
         if self.is_scarce.load(Ordering::Relaxed) { Pace::Soon } else { Pace::Usual }
     }
 
-    /// Whether the reporter should hear that something was spent, and has not since it last looked. A swap rather than a load
-    /// before it: of two swaps one comes first, so that either this one is noticed or the reporter has seen what was spent.
+    /// Marks the balance as dirty. Returns true if it was clean, in which case the reporter must be notified. This is a
+    /// swap and not a load first: swaps are totally ordered, so either this call returns true or the reporter sees the
+    /// spend.
     pub fn notice_spent(&self) -> bool {
         !self.touched.swap(true, Ordering::AcqRel)
     }
 
-    /// Owner only, before it looks: what is spent from here on is noticed again.
+    /// Reporter only. Call this before reading the totals, so that later spend marks the balance as dirty again.
     pub fn look(&self) {
         self.touched.swap(false, Ordering::AcqRel);
     }

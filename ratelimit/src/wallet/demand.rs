@@ -1,57 +1,57 @@
-//! How fast an allotment is spent, and how large a lease should be. Whole numbers only: a simulation replays to the last bit.
+//! Estimates an allotment's spend rate and sizes its leases. It uses only integers, so simulations replay exactly.
 //!
 //! `want = r*T + z*sigma*sqrt(T) + backlog - avail` (reference 3.4), with `r` and `sigma` as moving averages.
 
 use crate::time::NodeTime;
 use crate::unit::{Amount, MOST_AMOUNT};
 
-/// Old rates count half after this long: a lease follows a change of traffic within seconds, and a pause between two requests
-/// does not empty it.
+/// Half-life of the moving averages. A lease follows a change in traffic within seconds, but a pause between two
+/// requests does not shrink it to nothing.
 const HALF_LIFE_MS: u64 = 2_000;
-/// Standard deviations above the mean that a lease covers: two, so that one horizon in forty runs dry early.
+/// A lease covers two standard deviations above the mean, so about 1 lease in 40 runs out early.
 const DEVIATIONS: u128 = 2;
-/// No lease is for less: about the longest election that should pass unnoticed.
+/// Min time that a lease is sized for: about the longest leader election that should go unnoticed.
 const SHORTEST_MS: u64 = 250;
-/// Nor for more: what is held for longer is missed elsewhere.
+/// Max time that a lease is sized for. Anything held longer is unavailable to other nodes.
 const LONGEST_MS: u64 = 10_000;
 /// A grant arrives within this many round trips.
 const ROUND_TRIPS: u64 = 4;
-/// One item to the ledger costs as much as one typical request's amount held for half a second.
+/// Cost model: one batch item costs as much as holding a typical request's amount for this long.
 const ITEM_COST_MS: u64 = 500;
-/// Rates are kept in this part of a unit a second, since many allotments see less than one a second.
+/// Fixed-point scale of rates, because many allotments spend less than one unit per second.
 const FINE: u128 = 1 << 16;
-/// Samples over less than this are left to the next: a rate over a millisecond says nothing.
+/// A shorter interval is merged into the next sample, because its rate would be noise.
 const SHORTEST_SAMPLE_MS: u64 = 20;
-/// A first lease is at least this part of the limit: it then serves about twenty requests before the next one.
+/// A first lease is at least 1/20 of the limit, so it serves about 20 requests before the next one.
 const FIRST_SHARE: u64 = 20;
 
 /// An allotment's moving averages.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Demand {
-    /// Units a second, times [`FINE`].
+    /// Units per second, multiplied by `RATE_SCALE`.
     rate: u128,
-    /// Variance of what is taken in a second, in square units.
+    /// Variance of the amount taken per second, in squared units.
     variance: u128,
     sampled_at: Option<NodeTime>,
-    /// Taken in all at the last sample.
+    /// The total taken at the last sample.
     taken: Amount,
 }
 
-/// What the size of a lease depends on beside the averages.
+/// The inputs to lease sizing other than the averages.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Sizing {
-    /// How long an answer takes.
+    /// The round-trip time to the ledger.
     pub(super) round_trip_ms: u64,
-    /// How large a request is.
+    /// The typical request size.
     pub(super) typical: Amount,
-    /// What requests wait for.
+    /// The amount that requests are waiting for.
     pub(super) backlog: Amount,
-    /// What is there.
+    /// The available balance.
     pub(super) avail: Amount,
 }
 
 impl Demand {
-    /// Notes what was taken in all of a lease by now.
+    /// Records the total taken from a lease so far.
     pub(super) fn sample(&mut self, taken: Amount, now: NodeTime) {
         let Some(before) = self.sampled_at else {
             self.sampled_at = Some(now);
@@ -66,7 +66,7 @@ impl Demand {
         let seen = more * FINE * 1_000 / u128::from(passed_ms);
         let kept = kept(passed_ms);
         let off = seen.abs_diff(self.rate) / FINE;
-        // A rate seen over `passed` has the variance of a second times 1000/passed.
+        // A rate measured over `passed_ms` has 1000 / `passed_ms` times the variance of a one-second rate.
         let variance = off.min(1 << 60).pow(2) / 1_000 * u128::from(passed_ms.min(1_000));
         self.rate = blend(self.rate, seen, kept);
         self.variance = blend(self.variance, variance, kept);
@@ -74,27 +74,27 @@ impl Demand {
         self.taken = taken;
     }
 
-    /// Begins anew with another lease, whose totals start at `taken`. The averages stay.
+    /// Switches to another lease, whose total starts at `taken`. The averages are kept.
     pub(super) fn restart(&mut self, taken: Amount) {
         self.taken = taken;
     }
 
-    /// What is taken in `ms` on average.
+    /// The average amount taken in `ms` milliseconds.
     pub(super) fn in_ms(&self, ms: u64) -> Amount {
         narrow(self.rate * u128::from(ms) / 1_000 / FINE)
     }
 
-    /// For how long a lease should last.
+    /// How long a lease should last.
     pub(super) fn horizon_ms(&self, sizing: Sizing) -> u64 {
         let trips = ROUND_TRIPS.saturating_mul(sizing.round_trip_ms);
-        // The economic order: T = sqrt(2c/(h*r)) with requests a second as r.
+        // Economic order quantity: T = sqrt(2c/(h*r)), where r is requests per second.
         let typical = u128::from(sizing.typical.max(1));
         let order = (2 * u128::from(ITEM_COST_MS) * 1_000 * typical * FINE).checked_div(self.rate);
         let order_ms = order.and_then(|order| u64::try_from(order.isqrt()).ok());
         order_ms.unwrap_or(LONGEST_MS).max(trips).clamp(SHORTEST_MS, LONGEST_MS)
     }
 
-    /// How much more should be on the lease.
+    /// The amount to add to the lease.
     pub(super) fn want(&self, sizing: Sizing) -> Amount {
         let horizon_ms = self.horizon_ms(sizing);
         let spread = DEVIATIONS * (self.variance * u128::from(horizon_ms) / 1_000).isqrt();
@@ -103,12 +103,13 @@ impl Demand {
     }
 }
 
-/// What an allotment that has no lease asks for.
+/// The amount to request for an allotment that has no lease.
 pub(super) fn first_want(need: Amount, limit: Amount) -> Amount {
     need.max(limit / FIRST_SHARE).max(1)
 }
 
-/// How much of the old average counts after `passed_ms`: 2^(-passed/half-life), times 2^16, straight between halvings.
+/// The weight of the old average after `passed_ms`: 2^(-passed/half-life) scaled by 2^16, interpolated linearly between
+/// halvings.
 fn kept(passed_ms: u64) -> u128 {
     let halvings = passed_ms / HALF_LIFE_MS;
     let Some(whole) = u32::try_from(halvings).ok().and_then(|halvings| (1_u64 << 16).checked_shr(halvings))

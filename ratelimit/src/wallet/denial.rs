@@ -1,18 +1,20 @@
-//! Refusals that are remembered, so that they cost nobody a round trip: each with what was asked in vain.
+//! Caches the ledger's denials with the amounts denied, so that repeated requests need no round trip.
 //!
-//! Three rules say what one of them is worth to another request. What was refused for a need is refused for every larger
-//! one, at least for as good a reason. Between two needs that were refused for one reason, that is the reason. And a hint of
-//! the ledger that there is something again is only sure to come for the need that it refused last, and for larger ones:
-//! what was refused for smaller ones is believed for a moment only.
+//! Three rules apply a cached denial to other requests:
+//!
+//! - If a need was denied, every larger need is denied too, for a reason at least as permanent.
+//! - A need between two needs that were denied for the same reason is denied for that reason.
+//! - The ledger only guarantees a notification for the need that it denied last, and for larger ones. Denials of
+//!   smaller needs therefore expire quickly.
 
 use super::allotment::HELD_MS;
 use crate::time::NodeTime;
 use crate::unit::Amount;
 
-/// Needs that are remembered: the smallest and the largest for each reason, and some that were asked at the same time.
+/// Max cached needs: the smallest and largest for each reason, plus a few that were requested concurrently.
 const MOST: usize = 8;
 
-/// Which no, from the least final to the most.
+/// The reason for a denial, from least to most permanent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Denied {
     Held,
@@ -22,7 +24,7 @@ pub(super) enum Denied {
     TooLarge { limit: Amount },
 }
 
-/// What is asked: a request of `amount` that lacks `need` of it.
+/// A request for `amount`, of which `need` is not available locally.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Sought {
     pub(super) amount: Amount,
@@ -31,16 +33,16 @@ pub(super) struct Sought {
 
 #[derive(Clone, Copy, Debug)]
 struct Denial {
-    /// What was asked in vain. For [`Denied::TooLarge`] the whole amount, whatever the allotment has of it.
+    /// The need that was denied. For [`Denied::TooLarge`], the whole amount, regardless of the local balance.
     of: Amount,
     what: Denied,
     forget_at: NodeTime,
 }
 
-/// See the file's purpose.
+/// The cached denials of one allotment.
 #[derive(Debug, Default)]
 pub(super) struct Denials {
-    /// By need, the smallest first.
+    /// Sorted by ascending need.
     needs: Vec<Denial>,
     too_large: Option<Denial>,
 }
@@ -57,8 +59,8 @@ impl Denied {
 }
 
 impl Denials {
-    /// What is known of a request. None if the ledger may say something else: then it is asked. `limit` is what the bucket
-    /// is thought to have at most.
+    /// The cached denial for a request. `None` if the ledger might decide differently and must be asked. `limit` is the
+    /// bucket's assumed capacity.
     pub(super) fn of(&self, sought: Sought, limit: Amount, now: NodeTime) -> Option<Denied> {
         let valid = |denial: &&Denial| now < denial.forget_at;
         let too_large = self.too_large.as_ref().filter(valid);
@@ -68,21 +70,21 @@ impl Denials {
         let below = self.needs.iter().rev().filter(valid).find(|denial| denial.of <= sought.need)?;
         let above = self.needs.iter().filter(valid).find(|denial| denial.of >= sought.need);
         let is_sure = match below.what {
-            // Of a larger one not all that others hold may be enough.
+            // For a larger need, even everything that others hold may not be enough.
             Denied::Held => above.is_some_and(|above| above.what == Denied::Held),
-            // A larger one may be more than there ever is.
+            // A larger need may exceed the bucket's capacity.
             Denied::Exhausted { .. } => sought.amount <= limit || above.is_some() || too_large.is_some(),
             Denied::Unreachable | Denied::NotKept | Denied::TooLarge { .. } => true,
         };
         is_sure.then_some(below.what)
     }
 
-    /// Whether anything was refused that a larger bucket would not have helped.
+    /// Whether any unexpired denial exists, other than for a request that exceeds the bucket's capacity.
     pub(super) fn has_any(&self, now: NodeTime) -> bool {
         self.needs.iter().any(|denial| now < denial.forget_at)
     }
 
-    /// The ledger refused this.
+    /// Caches a denial from the ledger.
     pub(super) fn add(&mut self, sought: Sought, what: Denied, forget_at: NodeTime, now: NodeTime) {
         let Sought { amount, need } = sought;
         self.doubt(need, now);
@@ -91,7 +93,7 @@ impl Denials {
             self.too_large = Some(Denial { of, what, forget_at });
             return;
         }
-        // What was said before and can't be true beside it, is not true any more.
+        // Drop the older denials that contradict this one.
         self.needs.retain(|old| {
             let is_out = old.of == need
                 || old.of < need && old.what.rank() > what.rank()
@@ -105,13 +107,13 @@ impl Denials {
         self.needs.insert(place, Denial { of: need, what, forget_at });
     }
 
-    /// The ledger granted this much of a need.
+    /// Updates the cache after the ledger granted `need`.
     pub(super) fn granted(&mut self, need: Amount, now: NodeTime) {
         self.needs.retain(|old| old.of > need);
         self.doubt(Amount::MAX, now);
     }
 
-    /// The ledger will not say when needs below this can be met.
+    /// Shortens the lifetime of denials below `below`, because the ledger will send no notification for them.
     fn doubt(&mut self, below: Amount, now: NodeTime) {
         for old in self.needs.iter_mut().filter(|old| old.of < below) {
             old.forget_at = old.forget_at.min(now.plus(HELD_MS));

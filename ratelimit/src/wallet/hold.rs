@@ -1,5 +1,5 @@
-//! What one request holds of all its budgets: taken all or nothing, ended exactly once. Dropped, it is given back, so no path
-//! through a request can leak one.
+//! A request's reservation across all its budgets. It is taken atomically and ends exactly once. It is released on
+//! drop, so no code path can leak one.
 
 use std::mem;
 use std::sync::Arc;
@@ -16,10 +16,10 @@ use crate::ledger::rows::{Row, RowKey};
 use crate::time::NodeTime;
 use crate::unit::Amount;
 
-/// Budgets that cover one request without an allocation: organisation, team, user, model.
+/// Budgets per request that need no heap allocation: organization, team, user and model.
 const USUAL_PARTS: usize = 4;
 
-/// What is held of one lease for one part.
+/// The amount that one part has reserved from one lease.
 #[derive(Debug)]
 struct Piece {
     part: usize,
@@ -27,55 +27,55 @@ struct Piece {
     taken: Taken,
 }
 
-/// See the file's purpose.
-#[must_use = "a hold that is dropped is given back"]
+/// The amounts that one request has reserved from a wallet, with one part per budget.
+#[must_use = "dropping a reservation releases it"]
 #[derive(Debug)]
 pub struct Hold {
     number: u64,
     parts: usize,
-    /// In the order of parts; more than one of a part after an extension past the end of a window.
+    /// In part order. A part has several portions after an extension past the end of a window.
     pieces: SmallVec<[Piece; USUAL_PARTS]>,
-    /// For requests that no budget covers. Others reach it through their leases, so that not all requests of a node count
-    /// references to one thing.
+    /// Only set if no budget applies. Other reservations reach the shared state through their leases, so that requests
+    /// do not all contend on one reference count.
     notes: Option<Arc<Notes>>,
 }
 
-/// What is held of one lease, as the journal notes it.
+/// The amount reserved from one lease, as the journal records it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HeldPart {
-    /// For which part.
+    /// The index of the part.
     pub part: usize,
-    /// Of which lease. None for an allowance that is spent before the first lease came.
+    /// The lease. `None` if the allowance is used before the first lease arrives.
     pub lease: Option<LeaseId>,
-    /// How much of the lease.
+    /// The amount from the lease.
     pub leased: Amount,
-    /// How much of the allowance beside it.
+    /// The amount from the allowance.
     pub lent: Amount,
 }
 
-/// What one part of a settled hold did cost, as the journal notes it.
+/// The cost of one part of a settled reservation, as the journal records it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PaidPart {
-    /// For which part.
+    /// The index of the part.
     pub part: usize,
-    /// Of which lease. None where the first lease has not come yet.
+    /// The lease. `None` if the first lease has not arrived yet.
     pub lease: Option<LeaseId>,
-    /// How much of it, and beyond it.
+    /// The amounts paid within and beyond the lease.
     pub paid: Paid,
 }
 
-/// A hold that was spent and is in no row yet: the moment to note it in the journal. The ledger may hear of the leases'
-/// totals meanwhile; a restart takes the hold for spent in full until the note is there.
-#[must_use = "what was spent belongs to a row"]
+/// A reservation that is settled but not yet added to a row. Write its journal record now. The ledger may receive the
+/// lease totals in the meantime. Until the record is written, a restart counts the reservation as fully spent.
+#[must_use = "the spend must be recorded in a row"]
 #[derive(Debug)]
 pub struct Spending {
     number: u64,
-    /// Also the way to the notes, as for holds.
+    /// Also provides access to the shared state, as in `WalletReservation`.
     pieces: SmallVec<[Spent; USUAL_PARTS]>,
     notes: Option<Arc<Notes>>,
 }
 
-/// What was spent of one lease for one part.
+/// The amount that one part has spent from one lease.
 #[derive(Debug)]
 struct Spent {
     part: usize,
@@ -84,12 +84,12 @@ struct Spent {
 }
 
 impl Spending {
-    /// The hold's number.
+    /// The reservation ID.
     pub const fn number(&self) -> u64 {
         self.number
     }
 
-    /// What each part did cost. A first lease may come while the hold is spent and not noted: it is named from then on.
+    /// The cost of each part. If the first lease arrives before the journal record is written, later calls name it.
     pub fn parts(&self) -> impl Iterator<Item = PaidPart> {
         self.pieces.iter().map(|piece| PaidPart {
             part: piece.part,
@@ -98,7 +98,7 @@ impl Spending {
         })
     }
 
-    /// Adds the request's row to what the ledger hears next.
+    /// Adds the request's usage to the next report to the ledger.
     pub fn book(mut self, (key, row): (impl Into<Arc<RowKey>>, Row)) {
         let (pieces, notes) = (mem::take(&mut self.pieces), self.notes.take());
         if let Some(notes) = pieces.first().map(|piece| &piece.leased.notes).or(notes.as_ref()) {
@@ -116,7 +116,7 @@ impl Drop for Spending {
     }
 }
 
-/// Takes all of `parts` or nothing; `claim` says of each whether it has waited.
+/// Reserves all of `parts` or nothing. `precedence` tells for each allotment whether the request is its first waiter.
 pub(super) fn reserve(
     notes: &Arc<Notes>,
     parts: &[Part<'_>],
@@ -148,12 +148,12 @@ fn give_back(pieces: &[Piece]) {
 }
 
 impl Hold {
-    /// Names the hold in this session's journal.
+    /// The reservation's ID in this session's journal.
     pub const fn number(&self) -> u64 {
         self.number
     }
 
-    /// What is held, lease by lease.
+    /// The reserved amounts, by lease.
     pub fn held(&self) -> impl Iterator<Item = HeldPart> {
         self.pieces.iter().map(|piece| HeldPart {
             part: piece.part,
@@ -163,14 +163,14 @@ impl Hold {
         })
     }
 
-    /// How much is held for one part.
+    /// The amount reserved for one part.
     pub fn amount(&self, part: usize) -> Amount {
         let of_part = self.pieces.iter().filter(|piece| piece.part == part);
         of_part.fold(0, |sum: Amount, piece| sum.saturating_add(piece.taken.total()))
     }
 
-    /// Holds more of each part, all or nothing: `more` has an amount for each part, in their order. What the hold's own lease
-    /// can't give is taken from the one that is current now.
+    /// Extends every part or none. `more` has one amount per part, in order. If the reservation's own lease cannot
+    /// provide an amount, the allotment's current lease is used.
     pub fn extend(&mut self, more: &[Amount], now: NodeTime) -> Result<(), Refused> {
         let mut added: SmallVec<[Piece; USUAL_PARTS]> = SmallVec::new();
         for (part, amount) in more.iter().take(self.parts).enumerate().filter(|(_, amount)| **amount > 0) {
@@ -188,11 +188,11 @@ impl Hold {
 
     fn take_more(&self, part: usize, amount: Amount, now: NodeTime) -> Result<Piece, Why> {
         let last = self.pieces.iter().rev().find(|piece| piece.part == part);
-        let last = last.expect("a hold has a piece for each of its parts");
+        let last = last.expect("every part has at least one portion");
         if last.leased.notes.is_closed() {
             return Err(Why::Draining);
         }
-        // Its own lease first: the request belongs to the window that it began in.
+        // Try the original lease first, because the request belongs to the window in which it began.
         if let Some(taken) = last.leased.take(amount, Claim::First, now) {
             if fault::planted(Fault::GrowthUntaken) {
                 last.leased.release(taken);
@@ -204,7 +204,7 @@ impl Hold {
         Ok(Piece { part, leased, taken })
     }
 
-    /// Takes over what another hold of the same parts, in the same order, holds: what a ticket that asked for more got.
+    /// Merges in another reservation with the same parts in the same order: the result of waiting for an extension.
     pub fn absorb(&mut self, mut other: Self) {
         let pieces = mem::take(&mut other.pieces);
         if let Some(piece) = pieces.first() {
@@ -226,13 +226,13 @@ impl Hold {
         }
     }
 
-    /// The request ended: [`Hold::spend`] and [`Spending::book`] in one, for who keeps no journal.
+    /// Calls `spend` and then `PendingSettlement::record`, for callers that keep no journal.
     pub fn settle(self, actual: &[Amount], row: (impl Into<Arc<RowKey>>, Row)) {
         self.spend(actual).book(row);
     }
 
-    /// The request ended. `actual` says what it did cost of each part, in their order; a part that is left out did cost what
-    /// was held. The rest goes back at once.
+    /// Settles the reservation. `actual` has the cost of each part, in order; a missing part costs what was reserved.
+    /// The unused amount is released immediately.
     pub fn spend(mut self, actual: &[Amount]) -> Spending {
         let pieces = mem::take(&mut self.pieces);
         let paid: SmallVec<[Paid; USUAL_PARTS]> = (0..pieces.len())
@@ -243,17 +243,17 @@ impl Hold {
         Spending { number: self.number, pieces, notes: self.notes.take() }
     }
 
-    /// The request never reached an upstream: all goes back.
+    /// Releases the reservation of a request that never reached an upstream.
     pub fn release(self) {
         drop(self);
     }
 }
 
-/// What one piece pays.
+/// The cost that the portion at index `at` pays.
 fn pays(pieces: &[Piece], at: usize, actual: &[Amount]) -> Amount {
     let piece = &pieces[at];
     let Some(actual) = actual.get(piece.part) else { return piece.taken.total() };
-    // Earlier pieces of the part pay first; its last one pays whatever is left, more than is held if need be.
+    // A part's earlier portions pay first. Its last portion pays the rest, even if that exceeds what it reserved.
     let earlier = pieces[..at].iter().filter(|other| other.part == piece.part);
     let left = actual.saturating_sub(earlier.map(|other| other.taken.total()).sum());
     let is_last = !pieces[at + 1..].iter().any(|other| other.part == piece.part);
@@ -265,7 +265,7 @@ impl Drop for Hold {
         give_back(&self.pieces);
         let notes = self.pieces.first().map(|piece| &piece.leased.notes).or(self.notes.as_ref());
         if let Some(notes) = notes {
-            notes.end(self.number); // Unless it was spent, and goes on as that.
+            notes.end(self.number); // Not reached after `spend`, which moves the fields out.
         }
     }
 }

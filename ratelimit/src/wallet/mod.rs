@@ -1,75 +1,76 @@
-//! A node's wallet: the leases that it holds, and who spends them.
+//! A node's wallet: its leases, and the reservations that spend them.
 //!
 //! ```text
-//!   requests ──reserve/settle──▶ Allotment ─▶ Balance (atomics)          the hot path: no lock, no map, no message
-//!                 │ Dry                     │ spent, low
+//!   requests ──reserve/settle──▶ Allotment ─▶ Balance (atomics)          hot path: no lock, map or message
+//!                 │ NeedsLease              │ spent, low
 //!                 ▼                         ▼
-//!               ask ──▶ Reporter ◀── lists of allotments with something to say
-//!                         │ poll        ▲ handle, nudge, tick
+//!           enqueue ──▶ Reporter ◀── lists of changed allotments
+//!                         │ poll        ▲ handle, notify, tick
 //!                         ▼             │
 //!                       Batch ──────▶ ledger
 //! ```
 //!
-//! A request spends only what the ledger has counted as gone already, so nothing here needs the ledger to be right, in time
-//! or reachable to be safe. Time is an argument; the shell moves batches and calls [`Wallet::tick`].
+//! A request spends only what the ledger has already deducted, so safety does not depend on the ledger being timely or
+//! reachable. Time is an argument. The caller transports batches and calls [`Wallet::tick`].
 //!
 //! # Waiting
 //!
-//! A request that finds too little gets a ticket, and its hold or its refusal comes from whatever call of the one task that
-//! talks to the ledger brings it. That task calls `tick` and `poll` at each beat (some 10 ms), and at once when
-//! [`Wallet::is_urgent`] says so after a `reserve` or an `ask`. A client that goes away drops its receiver and calls
-//! [`Wallet::cancel`]; a hold that nobody receives is dropped, and so given back.
+//! A request that finds too little balance gets a ticket. Its reservation or refusal is later returned to the one task
+//! that talks to the ledger. That task calls `tick` and `poll` about every 10 ms, and immediately if
+//! [`Wallet::is_urgent`] is true after a `reserve` or `enqueue`. If the client disconnects, the request drops its
+//! receiver and calls [`Wallet::cancel`]. A reservation that is not received is dropped, which releases it.
 //!
-//! | refusal | to the client |
+//! | `RefusalReason` | response to the client |
 //! | --- | --- |
-//! | [`Why::Exhausted`] | spent: 429, with the reset time |
-//! | [`Why::Held`] | others hold it now: 429, soon again |
-//! | [`Why::TooLarge`] | never: 429 without a time |
-//! | [`Why::Unreachable`], [`Why::NotKept`], [`Why::Draining`], [`Why::Crowded`] | not the budget's fault: 503 |
-//! | [`Why::Dry`] | nothing yet: it asks and waits |
+//! | `Exhausted` | 429 with the reset time |
+//! | `Contended` | 429, retry soon |
+//! | `TooLarge` | 429 without a reset time |
+//! | `Unreachable`, `NoBucket`, `Draining`, `QueueFull` | 503, because the budget is not the cause |
+//! | `NeedsLease` | none yet: the request is queued and waits |
 //!
 //! ```
 //! # use std::{collections::BTreeMap, sync::{Mutex, mpsc}};
 //! # use tollgate_ratelimit::budget::{Budget, BudgetId, BucketName, Enforcement, Key, OnExhausted};
 //! # use tollgate_ratelimit::ledger::command::{NodeId, SessionId};
 //! # use tollgate_ratelimit::time::{NodeTime, Timestamp};
-//! # use tollgate_ratelimit::{Command, Ledger, Outcome, cover::Cover, unit::Unit, window::Window};
-//! use tollgate_ratelimit::wallet::{Asked, Part, Settings, Terms, Wallet};
+//! # use tollgate_ratelimit::{Command, Ledger, Outcome, selector::BudgetSelector, unit::Unit, window::Window};
+//! use tollgate_ratelimit::wallet::{Enqueued, Part, Settings, Terms, Wallet};
 //! # let (limit, enforcement, at, now) = (1_000, Enforcement::Strict, Timestamp(1), NodeTime(1));
-//! # let budget = Budget { name: "b".to_owned(), covers: Cover::default(), per: vec![], unit: Unit::TotalTokens, limit,
-//! #     window: Window::Lifetime, enforcement, on_exhausted: OnExhausted::Refuse };
+//! # let budget = Budget { name: "b".to_owned(), covers: BudgetSelector::default(), per: vec![], limit,
+//! #     unit: Unit::TotalTokens, window: Window::Lifetime, enforcement, on_exhausted: OnExhausted::Refuse };
 //! # let mut ledger = Ledger::new(1);
 //! # ledger.apply(&Command::SetBudget(Box::new(budget)), at);
 //! # ledger.apply(&Command::OpenSession { node: NodeId(1), incarnation: 1 }, at);
 //! # let name = BucketName { budget: BudgetId(1), key: Key::default() };
 //! let wallet = Wallet::new(SessionId(1), Settings::default());
-//! let allotment = wallet.allotment(&name, &Terms { unit: Unit::TotalTokens, enforcement, limit }).expect("few allotments");
-//! let waiting = Mutex::new(BTreeMap::new()); // Who waits, by ticket.
+//! let terms = Terms { unit: Unit::TotalTokens, enforcement, limit };
+//! let allotment = wallet.allotment(&name, &terms).expect("the wallet is not full");
+//! let waiting = Mutex::new(BTreeMap::new()); // Waiting requests by ticket.
 //!
-//! // A request: nothing is leased yet, so it asks, and waits for 250 ms at most.
+//! // A request. There is no lease yet, so it is queued and waits for up to 250 ms.
 //! let parts = [Part { allotment: &allotment, amount: 10 }];
-//! let (sender, receiver) = mpsc::channel(); // Of one message; an asynchronous one in a server.
-//! assert!(wallet.reserve(&parts, now).is_err_and(|refused| refused.why.is_dry()));
-//! let asked = wallet.ask_then(&parts, now.plus(250), now, |ticket| {
+//! let (sender, receiver) = mpsc::channel(); // A server would use an async oneshot channel.
+//! assert!(wallet.reserve(&parts, now).is_err_and(|refused| refused.reason.needs_lease()));
+//! let enqueued = wallet.enqueue_with(&parts, now.plus(250), now, |ticket| {
 //!     waiting.lock().expect("no panic").insert(ticket, sender);
 //! });
-//! assert!(matches!(asked, Asked::Wait(_)));
+//! assert!(matches!(enqueued, Enqueued::Pending(_)));
 //!
 //! // The task that talks to the ledger.
-//! let mut woken = wallet.tick(now);
+//! let mut results = wallet.tick(now);
 //! if let Some(batch) = wallet.poll(now) {
-//!     let answered = ledger.apply(&Command::Batches(vec![batch]), at).outcome;
-//!     let Outcome::Answers(answers) = answered else { panic!("batches get answers") };
-//!     answers.iter().for_each(|answer| woken.extend(wallet.handle(answer, now)));
+//!     let outcome = ledger.apply(&Command::Batches(vec![batch]), at).outcome;
+//!     let Outcome::Answers(responses) = outcome else { panic!("every batch gets a response") };
+//!     responses.iter().for_each(|response| results.extend(wallet.handle(response, now)));
 //! }
-//! for one in woken {
-//!     if let Some(sender) = waiting.lock().expect("no panic").remove(&one.ticket) {
-//!         let _ = sender.send(one.result); // Nobody receives it: a hold goes back.
+//! for done in results {
+//!     if let Some(sender) = waiting.lock().expect("no panic").remove(&done.ticket) {
+//!         let _ = sender.send(done.result); // If the receiver is gone, the reservation is released.
 //!     }
 //! }
 //!
-//! let hold = receiver.recv().expect("answered").expect("1,000 are there");
-//! assert_eq!(hold.amount(0), 10);
+//! let reservation = receiver.recv().expect("a result was sent").expect("the budget has 1,000 tokens");
+//! assert_eq!(reservation.amount(0), 10);
 //! ```
 
 mod allotment;
@@ -99,23 +100,23 @@ use notes::Notes;
 use reporter::Reporter;
 use sync::lock;
 
-/// Buckets that one wallet knows at once: half a gigabyte. Those that nobody keeps and that have no lease make room.
+/// Max allotments per wallet, about 500 MB. Unreferenced allotments without a lease are evicted.
 pub const MOST_ALLOTMENTS: usize = 1_000_000;
 
-/// How a wallet speaks.
+/// A wallet's reporting intervals.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Settings {
-    /// Leases may be spent for this long after the last batch that was applied was sent. As the ledger has it.
+    /// Leases may be spent for this long after the last applied batch was sent. Must match the ledger's value.
     pub validity_ms: u64,
-    /// What was spent is told at least this often,
+    /// The interval at which spend is reported.
     pub report_ms: u64,
-    /// but for what is next to nothing of the limit: a node may serve a great many users, each now and then.
+    /// The interval for spend that is negligible relative to the limit, because a node may serve many occasional users.
     pub report_minor_ms: u64,
-    /// The ledger's rows are told with it while they are few, and else this often: each user has some.
+    /// The interval for usage rows when there are many, since each user has some. A few rows go with every report.
     pub report_rows_ms: u64,
-    /// What was spent where less than a tenth of the bucket is left.
+    /// The interval for spend when less than a tenth of the bucket is left.
     pub report_soon_ms: u64,
-    /// A batch without an answer is sent again after this long.
+    /// A batch without a response is resent after this long.
     pub resend_ms: u64,
 }
 
@@ -132,23 +133,23 @@ impl Default for Settings {
     }
 }
 
-/// When a wallet that has nothing to say keeps its session valid.
+/// When an idle wallet sends heartbeats to keep its session valid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Heartbeats {
-    /// So that it can pay at any moment.
+    /// Always, so that the wallet can pay at any time.
     Always,
-    /// For one that stands by while requests are paid from another.
+    /// Only while it has leases. For a standby wallet, while another one pays for requests.
     WithLeases,
 }
 
-/// No more allotments fit.
+/// The wallet has reached its allotment limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Full {
-    /// How many there are.
+    /// The limit.
     pub most: usize,
 }
 
-/// See the module's purpose.
+/// All leases of one node's session.
 #[derive(Debug)]
 pub struct Wallet {
     notes: Arc<Notes>,
@@ -156,31 +157,31 @@ pub struct Wallet {
 }
 
 impl Wallet {
-    /// A wallet without leases, for one session.
+    /// Creates a wallet without leases.
     pub fn new(session: SessionId, settings: Settings) -> Arc<Self> {
         let notes = Arc::new(Notes::new());
         let reporter = Reporter::new(session, settings, Arc::clone(&notes));
         Arc::new(Self { notes, reporter: Mutex::new(reporter) })
     }
 
-    /// The allotment of a bucket. Whoever serves a consumer asks once and keeps it.
+    /// Returns the allotment for a bucket, creating it if needed. Callers should keep it for later requests.
     pub fn allotment(&self, name: &BucketName, terms: &Terms) -> Result<Arc<Allotment>, Full> {
         lock(&self.reporter).allotment(name, terms)
     }
 
-    /// Takes all parts or nothing. No lock, no message, and no allocation for up to four parts.
+    /// Reserves all parts or nothing. Takes no lock, sends no message, and does not allocate for up to four parts.
     pub fn reserve(self: &Arc<Self>, parts: &[Part<'_>], now: NodeTime) -> Result<Hold, Refused> {
         hold::reserve(&self.notes, parts, |_| Claim::New, now)
     }
 
-    /// Asks the ledger on behalf of a request that was refused as [`Why::Dry`], and lets it wait: the answer comes from
-    /// [`Wallet::handle`], [`Wallet::tick`] or [`Wallet::drain`], by the `deadline` at the latest.
+    /// Queues a request that was refused with `NeedsLease`, and asks the ledger for a lease. The result comes from
+    /// [`Wallet::handle`], [`Wallet::tick`] or [`Wallet::drain`], by `deadline` at the latest.
     pub fn ask(&self, parts: &[Part<'_>], deadline: NodeTime, now: NodeTime) -> Asked {
         self.ask_then(parts, deadline, now, |_| {})
     }
 
-    /// The same for who shares the wallet with another thread that hands out answers: `ticketed` is called before any answer
-    /// to the ticket can come, so that it finds who waits. It must not call the wallet.
+    /// Like `enqueue`, for when another thread delivers the results. `on_ticket` runs before any result for the ticket
+    /// can exist, so it can register the waiter. It must not call the wallet.
     pub fn ask_then(
         &self,
         parts: &[Part<'_>],
@@ -191,72 +192,72 @@ impl Wallet {
         lock(&self.reporter).ask(parts, deadline, now, ticketed)
     }
 
-    /// The request does not wait any more.
+    /// Removes a waiting request from the queue.
     pub fn cancel(&self, ticket: Ticket) {
         lock(&self.reporter).cancel(ticket);
     }
 
-    /// Whether polling now rather than at the next beat spares somebody a wait. Costs one load.
+    /// Whether polling now instead of at the next interval would shorten a wait. Costs one atomic load.
     pub fn is_urgent(&self) -> bool {
         self.notes.is_urgent()
     }
 
-    /// What the ledger should hear now. None while a batch is on its way, or when there is nothing to say.
+    /// The batch to send to the ledger now. `None` while a batch is in flight, or if there is nothing to report.
     pub fn poll(&self, now: NodeTime) -> Option<Batch> {
         lock(&self.reporter).poll(now)
     }
 
-    /// Takes the ledger's answer. One that was handled before, or is another session's, changes nothing.
+    /// Applies the ledger's response. A duplicate, or a response for another session, is ignored.
     pub fn handle(&self, answer: &Answer, now: NodeTime) -> Vec<Woken> {
         lock(&self.reporter).handle(answer, now)
     }
 
-    /// Takes a hint of the ledger.
+    /// Applies a notification from the ledger.
     pub fn nudge(&self, nudge: &Nudge, now: NodeTime) {
         lock(&self.reporter).nudge(nudge, now);
     }
 
-    /// Time has passed: deadlines, windows, idle leases.
+    /// Processes deadlines, window ends and idle leases.
     pub fn tick(&self, now: NodeTime) -> Vec<Woken> {
         lock(&self.reporter).tick(now)
     }
 
-    /// See [`Heartbeats`].
+    /// Sets when the wallet sends heartbeats.
     pub fn beat(&self, heartbeats: Heartbeats) {
         lock(&self.reporter).heartbeats = heartbeats;
     }
 
-    /// Whether the ledger has answered so lately that leases may be spent.
+    /// Whether the ledger has responded recently enough for leases to be spent.
     pub fn is_valid(&self, now: NodeTime) -> bool {
         now < self.notes.valid_until()
     }
 
-    /// Whether a hold is open, or a row is still to be told.
+    /// Whether a reservation is open or a row is waiting to be reported.
     pub fn is_in_use(&self) -> bool {
         self.notes.expects_rows()
     }
 
-    /// Gives out no more holds, and everything back as holds end.
+    /// Refuses new reservations, and returns the leases as the open ones end.
     pub fn drain(&self, now: NodeTime) -> Vec<Woken> {
         lock(&self.reporter).drain(now)
     }
 
-    /// Whether the ledger has all that there is to say: the session may be closed.
+    /// Whether everything has been reported, so that the session can be closed.
     pub fn drained(&self) -> bool {
         lock(&self.reporter).drained()
     }
 
-    /// Whether the ledger does not know the session any more. All leases are gone; start another.
+    /// Whether the ledger no longer knows the session. All leases are then gone, and a new session is needed.
     pub fn session_is_lost(&self) -> bool {
         lock(&self.reporter).is_lost()
     }
 
-    /// Goes on under another session after one was lost, with no leases and with the rows that were not told yet.
+    /// Continues under a new session after one was lost. Unreported rows are kept, but leases are not.
     pub fn resume(&self, session: SessionId, now: NodeTime) {
         lock(&self.reporter).resume(session, now);
     }
 
-    /// Figures for metrics and checkers.
+    /// Statistics for metrics and invariant checks.
     pub fn stats(&self) -> Stats {
         lock(&self.reporter).stats()
     }

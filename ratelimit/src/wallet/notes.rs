@@ -1,6 +1,5 @@
-//! What every hold of a wallet reaches when it ends, without asking the reporter: the rows of finished requests, the list of
-//! allotments that have something to say, and whether holds are given out at all. Nothing here is written by every request but
-//! one shard of the rows.
+//! State that reservations update without locking the reporter: the rows of finished requests, the lists of changed
+//! allotments, and the draining flag. The only data that every request writes is one stripe of the rows.
 
 use std::collections::BTreeMap;
 use std::mem;
@@ -14,15 +13,15 @@ use super::sync::{AtomicBool, AtomicU64, Ordering, lock};
 use crate::ledger::rows::{Row, RowKey, Rows};
 use crate::time::NodeTime;
 
-/// So many threads can book rows, or number holds, without meeting. A power of two.
+/// The number of stripes, which reduces contention between threads. A power of two.
 const STRIPES: u64 = 16;
-/// Rows of one shard; past it they are summed as [`Rows::OTHER`]. They pile up only while no leader answers.
+/// Max rows per stripe. Further rows are merged into [`Rows::OTHER`]. Rows only pile up while no leader responds.
 const MOST_ROWS_A_SHARD: usize = 2_048;
 
-/// Of so many the ledger hears with each report.
+/// Up to this many rows are sent with every report.
 const FEW_ROWS: usize = 256;
 
-/// A hold's number and how many of its stripe there were: a line of its own.
+/// A reservation counter and its rows, in their own cache line.
 #[derive(Debug, Default)]
 #[repr(align(128))]
 struct Stripe {
@@ -30,23 +29,23 @@ struct Stripe {
     booked: Mutex<Booked>,
 }
 
-/// What came of a stripe's holds.
+/// The results of a stripe's reservations.
 #[derive(Debug, Default)]
 struct Booked {
     rows: HashMap<Arc<RowKey>, Row, FixedState>,
-    /// Holds that ended, with a row or without one.
+    /// Reservations that have ended, with or without a row.
     ended: u64,
 }
 
-/// See the file's purpose.
+/// State shared by a wallet's reservations and its reporter.
 #[derive(Debug)]
 pub(super) struct Notes {
     stripes: Vec<Stripe>,
-    /// Allotments that spent something, each once until it is looked at.
+    /// Allotments with new spend. Each is listed once until the reporter processes it.
     spent: Mutex<Vec<u32>>,
-    /// The same of buckets that little is left of.
+    /// The same for allotments whose bucket is nearly exhausted.
     spent_soon: Mutex<Vec<u32>>,
-    /// Allotments that run low, each once until they are looked at.
+    /// Allotments whose balance is low. Each is listed once until the reporter processes it.
     low: Mutex<Vec<u32>>,
     hurry: AtomicBool,
     draining: AtomicBool,
@@ -66,14 +65,14 @@ impl Notes {
         }
     }
 
-    /// A number for a hold, never used again. `near` spreads the holds of different allotments over the stripes.
+    /// Allocates a unique reservation ID. `hint` spreads the reservations of different allotments over the stripes.
     pub(super) fn begin(&self, near: u32) -> u64 {
         let stripe = u64::from(near) % STRIPES;
         let count = self.stripe(stripe).holds.fetch_add(1, Ordering::Relaxed);
         count * STRIPES + stripe
     }
 
-    /// Adds what the hold of this number did cost.
+    /// Ends a reservation and adds its usage to a row.
     pub(super) fn book(&self, number: u64, key: Arc<RowKey>, row: &Row) {
         let mut booked = lock(&self.stripe(number % STRIPES).booked);
         booked.ended += 1;
@@ -87,19 +86,19 @@ impl Notes {
         }
     }
 
-    /// The hold of this number did cost nothing, or belongs to another now.
+    /// Ends a reservation that cost nothing or was merged into another.
     pub(super) fn end(&self, number: u64) {
         lock(&self.stripe(number % STRIPES).booked).ended += 1;
     }
 
-    /// Whether telling of all rows costs little. So it is also said of a shard that fills up: its rows must not be summed.
+    /// Whether rows should be reported now: there are few, or a stripe is filling up and would start to merge them.
     pub(super) fn has_few_rows(&self) -> bool {
         let rows = self.stripes.iter().map(|stripe| lock(&stripe.booked).rows.len());
         let (sum, most) = rows.fold((0, 0), |(sum, most), rows| (sum + rows, most.max(rows)));
         sum <= FEW_ROWS || most >= MOST_ROWS_A_SHARD / 2
     }
 
-    /// Takes all rows out, summed into `sums`.
+    /// Moves all rows into `sums`.
     pub(super) fn collect(&self, sums: &mut BTreeMap<RowKey, Row>) {
         for stripe in &self.stripes {
             let rows = {
@@ -113,7 +112,7 @@ impl Notes {
         }
     }
 
-    /// Whether rows wait to be collected, or holds are open that may become some.
+    /// Whether rows are waiting to be collected, or open reservations may still produce some.
     pub(super) fn expects_rows(&self) -> bool {
         self.stripes.iter().any(|stripe| {
             let booked = lock(&stripe.booked);
@@ -122,7 +121,7 @@ impl Notes {
     }
 
     fn stripe(&self, stripe: u64) -> &Stripe {
-        let place = usize::try_from(stripe % STRIPES).expect("fewer stripes than memory");
+        let place = usize::try_from(stripe % STRIPES).expect("the stripe index fits in a usize");
         &self.stripes[place]
     }
 
@@ -151,7 +150,7 @@ impl Notes {
         mem::take(&mut *lock(&self.low))
     }
 
-    /// Polling soon is worth while.
+    /// Signals that the reporter should be polled soon.
     pub(super) fn hurry(&self) {
         self.hurry.store(true, Ordering::Release);
     }
@@ -176,7 +175,7 @@ impl Notes {
         self.valid_until.store(until.0, Ordering::Release);
     }
 
-    /// Until when leases may be spent without an answer from the ledger. 0 before the first answer.
+    /// Until when leases may be spent without another response from the ledger. 0 before the first response.
     pub(super) fn valid_until(&self) -> NodeTime {
         NodeTime(self.valid_until.load(Ordering::Acquire))
     }

@@ -1,54 +1,55 @@
-//! Why a wallet says no. A normal answer, not a failure.
+//! The reasons for which a wallet refuses a reservation. A refusal is a normal result, not a failure.
 
 use std::fmt;
 
 use crate::budget::BudgetId;
 use crate::unit::Amount;
 
-/// A normal no. Nothing is held after it.
+/// A refused reservation. Nothing remains reserved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Refused {
-    /// Which of the parts that were asked for, counted from 0.
+    /// The index of the part that was refused.
     pub part: usize,
-    /// Why.
+    /// The reason.
     pub why: Why,
 }
 
-/// Why there is no hold.
+/// The reason that a reservation was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Why {
-    /// No lease yet, or too little on it. Ask the reporter and wait.
+    /// There is no lease, or its balance is too low. Enqueue the request and wait.
     Dry,
-    /// Others hold and use what is left; some of it comes back as their requests end. Also after a wait for it in vain.
+    /// Other requests hold the remainder, and some of it returns as they end. Also returned when a wait for it times
+    /// out.
     Held {
-        /// Whose.
+        /// The budget.
         budget: BudgetId,
     },
-    /// Spent.
+    /// The bucket is exhausted.
     Exhausted {
-        /// Which one.
+        /// The budget.
         budget: BudgetId,
-        /// Nothing comes before this many milliseconds have passed.
+        /// Nothing becomes available for this many milliseconds.
         until_ms: u64,
     },
-    /// More than the bucket ever has.
+    /// The request exceeds the bucket's capacity.
     TooLarge {
-        /// What it has at most.
+        /// The bucket's capacity.
         limit: Amount,
     },
-    /// The ledger has no such bucket: it does not know the budget, or its calendar has run out.
+    /// The ledger has no such bucket: the budget is unknown, or its calendar has run out.
     NotKept {
-        /// Which one.
+        /// The budget.
         budget: BudgetId,
     },
-    /// The ledger did not answer: not before the deadline of a request that waited, or not for so long that leases may not be
-    /// spent. It says nothing of the budget.
+    /// The ledger did not respond before the request's deadline, or for so long that the leases have expired. This says
+    /// nothing about the budget's balance.
     Unreachable,
-    /// This node is leaving.
+    /// This node is shutting down.
     Draining,
-    /// As many requests wait for this bucket as may.
+    /// Too many requests are waiting for this bucket.
     Crowded {
-        /// How many.
+        /// The queue limit.
         most: usize,
     },
 }
@@ -63,16 +64,16 @@ impl Why {
 impl fmt::Display for Why {
     fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Dry => write!(to, "no lease, or too little on it"),
-            Self::Held { budget } => write!(to, "what is left of budget {} is held by others", budget.0),
+            Self::Dry => write!(to, "no lease with enough balance"),
+            Self::Held { budget } => write!(to, "the rest of budget {} is reserved", budget.0),
             Self::Exhausted { budget, until_ms } => {
-                write!(to, "budget {} is spent; more comes in {until_ms} ms at the earliest", budget.0)
+                write!(to, "budget {} is exhausted for at least {until_ms} ms", budget.0)
             }
-            Self::TooLarge { limit } => write!(to, "more than the {limit} that the bucket ever has"),
-            Self::NotKept { budget } => write!(to, "the ledger does not keep budget {} now", budget.0),
-            Self::Unreachable => write!(to, "the ledger did not answer in time"),
-            Self::Draining => write!(to, "this node is leaving"),
-            Self::Crowded { most } => write!(to, "{most} requests wait for this bucket already"),
+            Self::TooLarge { limit } => write!(to, "the request exceeds the bucket's capacity of {limit}"),
+            Self::NotKept { budget } => write!(to, "the ledger has no bucket for budget {}", budget.0),
+            Self::Unreachable => write!(to, "the ledger did not respond in time"),
+            Self::Draining => write!(to, "this node is shutting down"),
+            Self::Crowded { most } => write!(to, "{most} requests are already waiting for this bucket"),
         }
     }
 }

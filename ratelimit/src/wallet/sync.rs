@@ -1,4 +1,4 @@
-//! What threads share: the standard atomics, or those of `loom` when the model checker looks at the same code.
+//! Synchronization primitives: those of `std`, or those of `loom` when model checking.
 
 #[cfg(not(loom))]
 pub(crate) use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -10,7 +10,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 pub use swap::Swap;
 
-/// Locks, also after a panic elsewhere: what our locks guard is whole between any two statements.
+/// Locks a mutex and ignores poisoning. The guarded data is consistent between any two statements.
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -21,22 +21,22 @@ mod swap {
 
     use arc_swap::ArcSwap;
 
-    /// A shared value that is replaced as a whole, while readers keep what they have.
+    /// A shared value that is replaced atomically, while readers keep the version that they loaded.
     #[derive(Debug)]
     pub struct Swap<T>(ArcSwap<T>);
 
     impl<T> Swap<T> {
-        /// Begins with `value`.
+        /// Creates a cell that holds `value`.
         pub fn new(value: Arc<T>) -> Self {
             Self(ArcSwap::new(value))
         }
 
-        /// What is there now.
+        /// Returns the current value.
         pub fn load(&self) -> Arc<T> {
             self.0.load_full()
         }
 
-        /// Puts `value` in its place.
+        /// Replaces the value.
         pub fn store(&self, value: Arc<T>) {
             self.0.store(value);
         }
@@ -49,24 +49,24 @@ mod swap {
 
     use loom::sync::Mutex;
 
-    /// The same for the model checker, which does not know `arc-swap`.
+    /// A replacement for the model checker, which does not support `arc-swap`.
     #[derive(Debug)]
     pub struct Swap<T>(Mutex<Arc<T>>);
 
     impl<T> Swap<T> {
-        /// Begins with `value`.
+        /// Creates a cell that holds `value`.
         pub fn new(value: Arc<T>) -> Self {
             Self(Mutex::new(value))
         }
 
-        /// What is there now.
+        /// Returns the current value.
         pub fn load(&self) -> Arc<T> {
-            Arc::clone(&self.0.lock().expect("no test panics in here"))
+            Arc::clone(&self.0.lock().expect("the lock is never poisoned"))
         }
 
-        /// Puts `value` in its place.
+        /// Replaces the value.
         pub fn store(&self, value: Arc<T>) {
-            *self.0.lock().expect("no test panics in here") = value;
+            *self.0.lock().expect("the lock is never poisoned") = value;
         }
     }
 }

@@ -1,14 +1,11 @@
-//! Where the windows of a calendar begin, in a time zone with all its changes of clocks. Only who proposes a budget asks: the
-//! answer goes into the command, so that members with other time zone data still agree.
+//! Computes calendar window boundaries in a time zone, including clock changes. Only the node that proposes a budget
+//! calls this. The result goes into the command, so members with different time zone data still agree.
 //!
-//! A window begins at the first moment of its hour, day, week, month or year on the zone's clocks, whatever that moment is:
-//! where clocks skip midnight, the day begins when they land. An hour also begins wherever clocks are changed, so that no
-//! window of an hour is ever longer than an hour, and the hour that autumn repeats is one of its own.
+//! A window begins at the first instant of its local hour, day, week, month or year. If the clock skips midnight, the
+//! day begins at the end of the gap. An hourly window also begins at every clock change, so it is never longer than an
+//! hour, and the hour that repeats in autumn is a separate window.
 //!
-//! One that begins at a chosen hour does so at the first moment at which the clock shows that hour or, where clocks skip it,
-//! a later one.
-
-use std::fmt;
+//! A window with a custom start hour begins when the clock first shows that hour, or a later one if it is skipped.
 
 use jiff::civil::{Date, Weekday};
 use jiff::tz::{AmbiguousOffset, TimeZone, TimeZoneDatabase};
@@ -21,29 +18,22 @@ use crate::time::Timestamp;
 const HOUR_S: i64 = 60 * 60;
 const DAY_S: i64 = 24 * HOUR_S;
 
-/// No time zone of that name is known.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// The time zone name is not known.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("expected an IANA time zone name, such as Europe/Berlin, not {zone:?}")]
 pub struct UnknownZone {
     /// The name that was given.
     pub zone: String,
 }
 
-impl fmt::Display for UnknownZone {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "expected a time zone as IANA names it, such as Europe/Berlin, not {:?}", self.zone)
-    }
-}
-
-impl std::error::Error for UnknownZone {}
-
-/// A time zone's clocks, and where in their period windows begin.
+/// A time zone, and the point in each period at which windows begin.
 struct Calendar {
     zone: TimeZone,
     start: Start,
 }
 
-/// The boundary at or before `from` and those after it: `count` in all, fewer only past the year 9999 or
-/// [`MOST_BOUNDARIES`]. None for seconds and minutes, which are arithmetic.
+/// Returns `count` boundaries, starting with the last one at or before `from`. Returns fewer only beyond the year 9999
+/// or `MAX_BOUNDARIES`, and none for seconds and minutes, which need no list.
 pub fn upcoming(
     every: Period,
     zone: &str,
@@ -56,7 +46,7 @@ pub fn upcoming(
     let calendar = Calendar { zone: known.ok_or_else(unknown)?, start };
     let count = count.min(MOST_BOUNDARIES);
     let mut found = Vec::with_capacity(count);
-    // Begun early enough that the boundary before `from` is met on the way.
+    // Start early enough to pass the last boundary before `from`.
     let mut next = instant(from).and_then(|from| from.checked_sub(look_back(every)?).ok());
     while let Some(at) = next
         && found.len() < count
@@ -71,7 +61,7 @@ pub fn upcoming(
     Ok(found)
 }
 
-/// The first boundary later than `at`. None at the end of the calendar, and for periods that need none.
+/// The first boundary after `at`. `None` at the end of the calendar, and for periods without boundaries.
 fn after(every: Period, calendar: &Calendar, at: jiff::Timestamp) -> Option<jiff::Timestamp> {
     let Calendar { zone, start } = calendar;
     let step = match every {
@@ -92,7 +82,7 @@ fn after(every: Period, calendar: &Calendar, at: jiff::Timestamp) -> Option<jiff
     if *start != Start::default() {
         first = first.checked_sub(step).ok()?; // The window of this period may not have begun yet.
     }
-    // More than one step where a date does not exist, or where clocks went back to the date before.
+    // Needs more than one step if a date does not exist, or if the clock was set back to the previous date.
     loop {
         first = first.checked_add(step).ok()?;
         let begins = first_moment(zone, start.date(every, first)?, start.hour)?;
@@ -102,8 +92,8 @@ fn after(every: Period, calendar: &Calendar, at: jiff::Timestamp) -> Option<jiff
     }
 }
 
-/// When an hour of a date begins, which for a date is its midnight: the first of two, or where the clock lands that skips it. On
-/// a date that is skipped it begins with that of the one after it.
+/// The instant at which `hour` begins on `date`: the first occurrence if it repeats, or the end of the gap if it is
+/// skipped. For a skipped date, the same hour of the next date.
 fn first_moment(zone: &TimeZone, date: Date, hour: i8) -> Option<jiff::Timestamp> {
     let found = zone.to_ambiguous_timestamp(date.at(hour, 0, 0, 0));
     let is_skipped = matches!(found.offset(), AmbiguousOffset::Gap { .. });
@@ -113,12 +103,12 @@ fn first_moment(zone: &TimeZone, date: Date, hour: i8) -> Option<jiff::Timestamp
             return Some(landed);
         }
     }
-    // Moves what is skipped on by the length of the gap, which is where the gap ends: since 1970 each that holds a
-    // midnight has begun with it.
+    // This shifts a skipped time by the length of the gap. For midnight that is the end of the gap, because since 1970
+    // every gap that contains a midnight has started at midnight.
     found.compatible().ok()
 }
 
-/// The next full hour on the clock, or the next change of the clock.
+/// The next full local hour or the next clock change, whichever comes first.
 fn hour_after(zone: &TimeZone, at: jiff::Timestamp) -> Option<jiff::Timestamp> {
     let on_the_clock_s = at.as_second() + i64::from(zone.to_offset(at).seconds());
     let full =
@@ -126,7 +116,7 @@ fn hour_after(zone: &TimeZone, at: jiff::Timestamp) -> Option<jiff::Timestamp> {
     Some(change_after(zone, at).map_or(full, |change| change.min(full)))
 }
 
-/// The first moment later than `at` at which the clock is put forward or back.
+/// The first clock change after `at`.
 fn change_after(zone: &TimeZone, at: jiff::Timestamp) -> Option<jiff::Timestamp> {
     let mut offset = zone.to_offset(at);
     zone.following(at)
@@ -134,7 +124,7 @@ fn change_after(zone: &TimeZone, at: jiff::Timestamp) -> Option<jiff::Timestamp>
         .map(|change| change.timestamp())
 }
 
-/// At least two of the longest windows of a kind.
+/// A duration of at least two of the period's longest windows.
 fn look_back(every: Period) -> Option<SignedDuration> {
     Some(SignedDuration::from_secs(match every {
         Period::Second | Period::Minute => return None,
@@ -150,7 +140,7 @@ fn instant(at: Timestamp) -> Option<jiff::Timestamp> {
     jiff::Timestamp::from_millisecond(i64::try_from(at.0).ok()?).ok()
 }
 
-/// What began before 1970 began with it, as far as cluster time knows.
+/// Converts to cluster time, clamping instants before 1970 to 0.
 fn timestamp(at: jiff::Timestamp) -> Timestamp {
     Timestamp(u64::try_from(at.as_millisecond()).unwrap_or(0))
 }

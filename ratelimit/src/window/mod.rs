@@ -1,4 +1,4 @@
-//! When a budget is whole again. One file a kind of window.
+//! Budget windows, which determine when a limit resets. Each kind of window has its own file.
 
 pub mod calendar;
 pub mod fixed;
@@ -17,16 +17,16 @@ pub use start::Start;
 /// A budget's window.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Window {
-    /// Starts again with each second … year of a calendar.
+    /// Resets every calendar second, minute, hour, day, week, month or year.
     Fixed(Fixed),
-    /// A token bucket: what was spent comes back at a steady rate.
+    /// A token bucket that refills at a steady rate.
     Rolling(Rolling),
-    /// Never starts again.
+    /// Never resets.
     Lifetime,
 }
 
 impl Window {
-    /// The span that `at` lies in. None where a calendar's boundaries are not known that far.
+    /// The window that contains `at`. `None` outside a calendar's known boundaries.
     pub fn span_at(&self, at: Timestamp) -> Option<Span> {
         match self {
             Self::Fixed(fixed) => fixed.span_at(at),
@@ -34,8 +34,8 @@ impl Window {
         }
     }
 
-    /// The span that pays for what was spent at `at`: the one that `at` lies in or, outside of the known boundaries, the nearest
-    /// after it. The end of one that begins with the last boundary is not known.
+    /// The window to charge for spend at `at`: the one that contains it or, outside the known boundaries, the next one.
+    /// A window that begins at the last boundary is open-ended.
     pub fn span_to_pay(&self, at: Timestamp) -> Option<Span> {
         match self {
             Self::Fixed(fixed) => fixed.span_to_pay(at),
@@ -43,7 +43,7 @@ impl Window {
         }
     }
 
-    /// The span after `span`, where there is one and it is known.
+    /// The window after `span`, if there is one and it is known.
     pub fn span_after(&self, span: Span) -> Option<Span> {
         match self {
             Self::Fixed(fixed) => fixed.span_at(span.end),
@@ -51,7 +51,7 @@ impl Window {
         }
     }
 
-    /// Whether it is a calendar whose known boundaries end before `at`.
+    /// Whether this is a calendar whose known boundaries end before `at`.
     pub fn runs_out_before(&self, at: Timestamp) -> bool {
         match self {
             Self::Fixed(fixed) => fixed.runs_out_before(at),
@@ -59,7 +59,7 @@ impl Window {
         }
     }
 
-    /// Whether a budget may have it. What a time zone says is not looked at: members whose data differ must agree.
+    /// Validates the window. Time zone data is not consulted, because members with different data must agree.
     pub fn check(&self) -> Result<(), Invalid> {
         match self {
             Self::Fixed(fixed) => fixed.check(),

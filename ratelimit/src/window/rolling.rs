@@ -1,7 +1,7 @@
-//! A token bucket: `limit` becomes free in each `period_ms`, steadily, and at most `burst` is ever spendable at once.
+//! A token bucket that refills `limit` per `period_ms` at a steady rate, up to a capacity of `burst`.
 //!
-//! Exact in integers: what is less than one whole unit is carried as a remainder, so that it does not matter how often
-//! somebody looks. The remainder is a part of one unit, whatever the limit is: a change of the limit keeps it.
+//! The arithmetic is exact. Fractions of a unit are carried as a remainder, so the result does not depend on how often
+//! the bucket is refilled. The remainder is independent of the limit and survives a change of the limit.
 
 use serde::{Deserialize, Serialize};
 
@@ -15,24 +15,24 @@ const MOST_PERIOD_MS: u64 = 100 * 366 * 24 * 60 * 60 * 1000;
 /// A rolling window.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rolling {
-    /// In this time the budget's limit becomes free.
+    /// The time in which the budget's limit is refilled.
     pub period_ms: u64,
-    /// The most that may be spendable at once, leased parts included.
+    /// The most that can be spendable at once, including leased amounts.
     pub burst: Amount,
 }
 
-/// How far a bucket has been filled.
+/// A bucket's refill state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Minted {
-    /// Up to when.
+    /// The time of the last refill.
     pub upto: Timestamp,
-    /// What was less than one unit then, in units divided by `period_ms`.
+    /// The fraction of a unit left over from the last refill, in units of 1/`period_ms`.
     pub remainder: u64,
 }
 
 impl Rolling {
-    /// What becomes free between `state.upto` and `at`, if there is `room` for it: burst less what is free and outstanding.
-    /// A bucket that is full loses the rest. To be asked before the limit, or what is free, changes.
+    /// Returns the amount refilled between `state.upto` and `at`, capped at `headroom`, which is the burst minus the
+    /// free and outstanding amounts. The excess is lost. Call this before the limit or the free amount changes.
     pub fn mint(&self, limit: Amount, state: &mut Minted, at: Timestamp, room: Amount) -> Amount {
         let parts = u128::from(limit) * u128::from(at.since(state.upto)) + u128::from(state.remainder);
         let period = u128::from(self.period_ms.max(1));
@@ -42,7 +42,7 @@ impl Rolling {
                 state.remainder = remainder;
                 minted
             }
-            // A full bucket does not go on filling, not even by less than a unit.
+            // A full bucket does not accumulate fractions either.
             _ => {
                 state.remainder = 0;
                 room
@@ -50,7 +50,7 @@ impl Rolling {
         }
     }
 
-    /// The first moment, `at` or later, by which `missing` will have become free since `state`.
+    /// The earliest time, `at` or later, by which `missing` will have been refilled since `state`.
     pub fn when(&self, limit: Amount, state: &Minted, at: Timestamp, missing: Amount) -> Timestamp {
         let parts = u128::from(missing) * u128::from(self.period_ms);
         let lacking = parts.saturating_sub(u128::from(state.remainder));
@@ -64,7 +64,7 @@ impl Rolling {
         state.upto.plus(wait_ms).max(at)
     }
 
-    /// Whether a budget may have it.
+    /// Validates the window.
     pub(super) fn check(&self) -> Result<(), Invalid> {
         if !(1..=MOST_PERIOD_MS).contains(&self.period_ms) {
             return Err(Invalid::new("period", format!("1 to {MOST_PERIOD_MS} ms, not {}", self.period_ms)));

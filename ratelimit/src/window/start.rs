@@ -1,5 +1,5 @@
-//! When in its period a calendar's window begins: at the first midnight, or on a day and at an hour that somebody chose. It
-//! stands behind the time zone, as `Europe/Berlin@4-15T9`, so that whoever knows a budget knows it, too.
+//! A custom start for calendar windows: a month, day and hour instead of the period's first midnight. It is appended to
+//! the time zone name, as in `Europe/Berlin@4-15T9`, so it travels with the budget.
 
 use std::fmt;
 
@@ -8,17 +8,17 @@ use jiff::civil::Date;
 
 use super::fixed::Period;
 
-/// Between a time zone and a start. No time zone has it in its name.
+/// Separates the time zone from the start. No time zone name contains it.
 pub const BEHIND_ZONE: char = '@';
 
-/// A moment in a period. What a period does not have is not looked at.
+/// A point within a period. Fields that do not apply to the period are ignored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Start {
-    /// Of a year: 1 to 12.
+    /// The month of the year, 1 to 12.
     pub month: i8,
-    /// Of a month or a year's month: 1 to 31, which is the last day of shorter ones. Of a week: 1, a Monday, to 7.
+    /// The day of the month, 1 to 31, clamped to the month's last day. For weeks, 1 (Monday) to 7.
     pub day: i8,
-    /// On the clock: 0 to 23.
+    /// The local hour, 0 to 23.
     pub hour: i8,
 }
 
@@ -29,12 +29,12 @@ impl Default for Start {
 }
 
 impl Start {
-    /// The name of a time zone whose windows begin so.
+    /// Appends this start to a time zone name, unless it is the default.
     pub fn behind(self, zone: &str) -> String {
         if self == Self::default() { zone.to_owned() } else { format!("{zone}{BEHIND_ZONE}{self}") }
     }
 
-    /// The time zone and the start that a name is made of. None where it is not made so.
+    /// Splits a name into time zone and start. `None` if the name is malformed.
     pub(super) fn split(name: &str) -> Option<(&str, Self)> {
         let Some((zone, start)) = name.split_once(BEHIND_ZONE) else { return Some((name, Self::default())) };
         let (month, rest) = start.split_once('-')?;
@@ -46,7 +46,7 @@ impl Start {
         (is_one && start.behind(zone) == name).then_some((zone, start))
     }
 
-    /// The day on which the window of the period begins whose first day is `first`.
+    /// The date on which the window starts, in the period whose first day is `first`.
     pub(super) fn date(self, every: Period, first: Date) -> Option<Date> {
         match every {
             Period::Second | Period::Minute | Period::Hour | Period::Day => Some(first),
@@ -57,7 +57,7 @@ impl Start {
     }
 }
 
-/// A shorter month's last day is its 31st, too.
+/// Clamps `day` to the last day of the month.
 fn day_of(first: Date, month: i8, day: i8) -> Option<Date> {
     let month = Date::new(first.year(), month, 1).ok()?;
     Date::new(month.year(), month.month(), day.min(month.days_in_month())).ok()

@@ -1,11 +1,11 @@
-//! Values to bytes and back, for everything here that is kept or sent: postcard, appended to bytes that the caller has.
-//! What is read back must be the whole value and nothing else.
+//! Postcard encoding for everything that this crate stores or sends. Values are appended to the caller's buffer, and
+//! `read` rejects trailing bytes.
 
 use postcard::ser_flavors::Flavor;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// Bytes that a value is appended to.
+/// A postcard output that appends to a buffer.
 struct Tail<'a>(&'a mut Vec<u8>);
 
 impl Flavor for Tail<'_> {
@@ -29,41 +29,34 @@ impl Flavor for Tail<'_> {
 /// Appends `value` to `out`.
 pub(crate) fn append<T: Serialize + ?Sized>(value: &T, out: &mut Vec<u8>) {
     postcard::serialize_with_flavor(value, Tail(out))
-        .expect("memory takes every byte, and only types whose lengths are known are written");
+        .expect("writing to a Vec cannot fail, and all sequence lengths are known");
 }
 
-/// Reads the value that `bytes` are. A length that they claim can't make more room than they can fill: postcard reads
-/// item by item, and serde makes room for at most 1 MiB ahead.
+/// Decodes a value that fills all of `bytes`. A forged length cannot cause a large allocation: postcard reads item by
+/// item, and serde preallocates at most 1 MiB.
 pub(crate) fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Unreadable> {
     let (value, rest) = take(bytes)?;
     if rest.is_empty() { Ok(value) } else { Err(Unreadable::Trailing { bytes: rest.len() }) }
 }
 
-/// Reads the value that `bytes` begin with, and gives back what follows it.
+/// Decodes a value from the start of `bytes`, and returns it with the remaining bytes.
 pub(crate) fn take<T: DeserializeOwned>(bytes: &[u8]) -> Result<(T, &[u8]), Unreadable> {
     postcard::take_from_bytes(bytes).map_err(|why| Unreadable::Body { why: why.to_string() })
 }
 
-/// Bytes that are not what they should be.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// Bytes that do not decode as the expected type.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unreadable {
-    /// They are not of that shape.
+    /// The encoding is invalid.
+    #[error("invalid encoding: {why}")]
     Body {
-        /// What was wrong with them.
+        /// The decoder's error message.
         why: String,
     },
-    /// The value ended before they did.
+    /// Bytes remain after the value.
+    #[error("{bytes} unexpected trailing bytes")]
     Trailing {
-        /// How many were left over.
+        /// The number of remaining bytes.
         bytes: usize,
     },
-}
-
-impl std::fmt::Display for Unreadable {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Body { why } => write!(f, "the body is not of the expected shape: {why}"),
-            Self::Trailing { bytes } => write!(f, "expected the end, {bytes} bytes more came"),
-        }
-    }
 }

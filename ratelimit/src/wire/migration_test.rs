@@ -58,18 +58,18 @@ fn what_is_not_one_is_refused_with_what_was_expected() {
     };
     #[rustfmt::skip]
     let cases = [
-        (with(Vec::clear), "expected kind and version, 0 bytes came"),
-        (with(|bad| bad.truncate(1)), "expected kind and version, 1 bytes came"),
-        (with(|bad| bad[0] = b'C'), "expected a nudge, the kind 0x43 came"),
-        (with(|bad| bad[1] = 9), "version 9 of a nudge is not known; known are [1]"),
-        (with(|bad| bad.push(0)), "a nudge of version 1: expected the end, 1 bytes more came"),
-        (with(|bad| bad.resize(65, 0)), "a nudge of 65 bytes; at most 64 are taken"),
+        (with(Vec::clear), "expected a kind and a version byte, got 0 bytes"),
+        (with(|bad| bad.truncate(1)), "expected a kind and a version byte, got 1 bytes"),
+        (with(|bad| bad[0] = b'C'), "expected message kind notification, got 0x43"),
+        (with(|bad| bad[1] = 9), "unsupported notification version 9, expected one of [1]"),
+        (with(|bad| bad.push(0)), "cannot decode notification version 1: 1 unexpected trailing bytes"),
+        (with(|bad| bad.resize(65, 0)), "notification of 65 bytes exceeds the limit of 64 bytes"),
     ];
     for (got, expected) in cases {
         assert_eq!(got, expected);
     }
     assert!(
-        with(|bad| _ = bad.pop()).starts_with("a nudge of version 1: the body is not of the expected shape")
+        with(|bad| _ = bad.pop()).starts_with("cannot decode notification version 1: invalid encoding")
     );
 }
 

@@ -1,14 +1,13 @@
-//! What members of a cluster send each other and keep in the replicated log, as bytes: one byte that says what it is, one
-//! that says which version of it, and the value in postcard.
+//! The encoding of messages between cluster members and in the replicated log: a kind byte, a version byte, and the
+//! value in postcard.
 //!
-//! How a shape is changed, so that logs and members of before can still be read:
-//! 1. copy the types as they were into `wire/v<n>.rs`, with a `From` into the types as they are now, which says what the
-//!    missing part is taken to be;
-//! 2. make the old reader `|body| bytes::read::<v<n>::Command>(body).map(Command::from)`, and put the new version at the
-//!    end of the form's list: the last one is written, all of them are read;
-//! 3. renew the golden bytes (`UPDATE_GOLDEN=1`), and keep the old ones as `<name>.v<n>.txt`, which must still be read.
+//! To change a type while keeping old logs and members readable:
+//! 1. Copy the old types into `wire/v<n>.rs`, with a `From` conversion to the current types that fills in what is new.
+//! 2. Change the old reader to `|body| bytes::read::<v<n>::Command>(body).map(Command::from)`, and append the new
+//!    version to the codec's list. The last version is written, and all are read.
+//! 3. Regenerate the golden files (`UPDATE_GOLDEN=1`). Keep the old ones as `<name>.v<n>.txt`; they must stay readable.
 //!
-//! Members write a new version only once all of them can read it: the cluster's version, not the program's, decides.
+//! Members write a new version only after all of them can read it. The cluster's version decides, not the binary's.
 
 pub(crate) mod bytes;
 pub mod snapshot;
@@ -20,9 +19,9 @@ pub use self::bytes::Unreadable;
 use crate::ledger::command::Command;
 use crate::ledger::outcome::{Answer, Nudge, Outcome};
 
-/// The largest command: far more than a full entry of batches, and little enough to hold many of them.
+/// Max size of a command: far more than a full entry of batches, yet small enough to keep many in memory.
 pub const MOST_COMMAND_BYTES: usize = 16 << 20;
-/// The largest answer to a command; no answer is longer than what it answers by more than a few times.
+/// Max size of a response, which is at most a few times as large as its command.
 pub const MOST_ANSWER_BYTES: usize = 64 << 20;
 
 const COMMAND: Form<Command> =
@@ -30,128 +29,115 @@ const COMMAND: Form<Command> =
 const OUTCOME: Form<Outcome> =
     Form { kind: b'O', name: "outcome", most_bytes: MOST_ANSWER_BYTES, versions: &[(1, bytes::read)] };
 const ANSWER: Form<Answer> =
-    Form { kind: b'A', name: "answer", most_bytes: MOST_ANSWER_BYTES, versions: &[(1, bytes::read)] };
-const NUDGE: Form<Nudge> = Form { kind: b'N', name: "nudge", most_bytes: 64, versions: &[(1, bytes::read)] };
+    Form { kind: b'A', name: "response", most_bytes: MOST_ANSWER_BYTES, versions: &[(1, bytes::read)] };
+const NUDGE: Form<Nudge> = Form { kind: b'N', name: "notification", most_bytes: 64, versions: &[(1, bytes::read)] };
 
-/// A command's bytes.
+/// Encodes a command.
 pub fn encode_command(command: &Command) -> Result<Vec<u8>, WireError> {
     COMMAND.encode(command)
 }
 
-/// The command that `input` is.
+/// Decodes a command.
 pub fn decode_command(input: &[u8]) -> Result<Command, WireError> {
     COMMAND.decode(input)
 }
 
-/// An outcome's bytes.
+/// Encodes an outcome.
 pub fn encode_outcome(outcome: &Outcome) -> Result<Vec<u8>, WireError> {
     OUTCOME.encode(outcome)
 }
 
-/// The outcome that `input` is.
+/// Decodes an outcome.
 pub fn decode_outcome(input: &[u8]) -> Result<Outcome, WireError> {
     OUTCOME.decode(input)
 }
 
-/// An answer's bytes.
+/// Encodes a batch response.
 pub fn encode_answer(answer: &Answer) -> Result<Vec<u8>, WireError> {
     ANSWER.encode(answer)
 }
 
-/// The answer that `input` is.
+/// Decodes a batch response.
 pub fn decode_answer(input: &[u8]) -> Result<Answer, WireError> {
     ANSWER.decode(input)
 }
 
-/// A nudge's bytes.
+/// Encodes a lease notification.
 pub fn encode_nudge(nudge: &Nudge) -> Result<Vec<u8>, WireError> {
     NUDGE.encode(nudge)
 }
 
-/// The nudge that `input` is.
+/// Decodes a lease notification.
 pub fn decode_nudge(input: &[u8]) -> Result<Nudge, WireError> {
     NUDGE.decode(input)
 }
 
-/// Bytes that can't be taken, or a value that has none: what was expected, and what came.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// A message that cannot be encoded or decoded.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WireError {
-    /// Too short to say what it is.
+    /// The message is too short to contain its kind and version.
+    #[error("expected a kind and a version byte, got {bytes} bytes")]
     TooShort {
-        /// How long it is.
+        /// The message size.
         bytes: usize,
     },
-    /// Longer than one of them may be.
+    /// The message exceeds the size limit of its kind.
+    #[error("{name} of {bytes} bytes exceeds the limit of {most} bytes")]
     TooLong {
-        /// What it is.
+        /// The kind of message.
         name: &'static str,
-        /// How long it is.
+        /// The message size.
         bytes: usize,
-        /// How long it may be.
+        /// The size limit.
         most: usize,
     },
-    /// Something else than what was asked for.
+    /// The message is of another kind.
+    #[error("expected message kind {expected}, got {got:#04x}")]
     Kind {
-        /// What was expected.
+        /// The expected kind.
         expected: &'static str,
-        /// The byte that came in place of its own.
+        /// The kind byte received.
         got: u8,
     },
-    /// A version that this program does not know.
+    /// The version is not supported.
+    #[error("unsupported {name} version {got}, expected one of {known:?}")]
     Version {
-        /// What it is.
+        /// The kind of message.
         name: &'static str,
-        /// The versions that are known.
+        /// The supported versions.
         known: Vec<u8>,
-        /// The one that came.
+        /// The version received.
         got: u8,
     },
-    /// The version is known, the bytes are not one.
+    /// The version is supported, but the body does not decode.
+    #[error("cannot decode {name} version {version}: {why}")]
     Unreadable {
-        /// What it should be.
+        /// The kind of message.
         name: &'static str,
-        /// Its version.
+        /// The message's version.
         version: u8,
-        /// What was wrong.
+        /// The decoding error.
         why: Unreadable,
     },
 }
 
-impl std::fmt::Display for WireError {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::TooShort { bytes } => write!(f, "expected kind and version, {bytes} bytes came"),
-            Self::TooLong { name, bytes, most } => {
-                write!(f, "a {name} of {bytes} bytes; at most {most} are taken")
-            }
-            Self::Kind { expected, got } => write!(f, "expected a {expected}, the kind {got:#04x} came"),
-            Self::Version { name, known, got } => {
-                write!(f, "version {got} of a {name} is not known; known are {known:?}")
-            }
-            Self::Unreadable { name, version, why } => write!(f, "a {name} of version {version}: {why}"),
-        }
-    }
-}
-
-impl std::error::Error for WireError {}
-
-/// Turns the body of some version into the value as it is today.
+/// Decodes the body of one version into the current type.
 type Reader<T> = fn(&[u8]) -> Result<T, Unreadable>;
 
-/// How values of one type are written.
+/// The encoding of one message type.
 struct Form<T: 'static> {
-    /// The first byte, so that nothing is taken for something else.
+    /// The first byte, which distinguishes message types.
     kind: u8,
     name: &'static str,
     most_bytes: usize,
-    /// Every version that can be read. The last is the one that is written.
+    /// All readable versions. The last one is written.
     versions: &'static [(u8, Reader<T>)],
 }
 
 impl<T: Serialize + DeserializeOwned> Form<T> {
-    /// Refuses what `decode` would refuse: an entry of the log that no member can read would stop them all.
+    /// Enforces the same size limit as `decode`, because a log entry that no member can read would stop them all.
     fn encode(&self, value: &T) -> Result<Vec<u8>, WireError> {
-        let (version, _) = self.versions.last().expect("a form has a version");
+        let (version, _) = self.versions.last().expect("every codec has a version");
         let mut out = vec![self.kind, *version];
         bytes::append(value, &mut out);
         self.fits(&out)?;

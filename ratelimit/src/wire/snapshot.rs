@@ -1,11 +1,11 @@
-//! A snapshot as a stream: a header, chunks of items, and an end that tells how many there were. Every chunk's checksum
-//! goes on from that of the one before, so a chunk can't be changed, left out, moved or taken from another snapshot.
-//! What was read counts only once [`Reader::chunk`] has said that the end came.
+//! The streaming snapshot format: a header, chunks of items, and a trailer with the item counts. Each chunk's checksum
+//! continues from the previous one, so a changed, missing, reordered or foreign chunk is detected. The data is only
+//! verified once [`Reader::chunk`] has returned `None`.
 //!
 //! ```text
 //! header  magic (8) · version (2) · cluster (16) · checksum (4)
 //! chunk   section (1) · items (4) · length (4) · checksum (4) · items, each in postcard
-//! end     a chunk of section 255: how many items each section had
+//! trailer a chunk of section 255 with the item count of each section
 //! ```
 
 use std::collections::BTreeMap;
@@ -16,7 +16,7 @@ use serde::de::DeserializeOwned;
 
 use super::bytes::{self, Unreadable};
 
-/// No chunk's items are longer than this together; no item alone may be.
+/// Max total size of a chunk's items, and therefore of a single item.
 pub const MOST_CHUNK_BYTES: usize = 1 << 20;
 
 const MAGIC: [u8; 8] = *b"tollsnap";
@@ -25,14 +25,14 @@ const HEADER_BYTES: usize = 8 + 2 + 16 + 4;
 const CHUNK_HEADER_BYTES: usize = 1 + 4 + 4 + 4;
 const END: u8 = u8::MAX;
 
-/// Items of one section, by section.
+/// Item counts by section.
 type Totals = BTreeMap<u8, u64>;
 
 /// Writes a snapshot.
 #[derive(Debug)]
 pub struct Writer<W> {
     output: W,
-    /// The chunk that is being filled, after room for its header.
+    /// The chunk being filled, starting with space for its header.
     chunk: Vec<u8>,
     section: u8,
     items: u32,
@@ -42,7 +42,7 @@ pub struct Writer<W> {
 }
 
 impl<W: Write> Writer<W> {
-    /// Begins a snapshot of that cluster.
+    /// Writes the header of a snapshot for `cluster`.
     pub fn begin(cluster: [u8; 16], output: W) -> Result<Self, SnapshotError> {
         let mut writer = Self {
             output,
@@ -63,7 +63,7 @@ impl<W: Write> Writer<W> {
         Ok(writer)
     }
 
-    /// Adds an item to a section. Sections may come in any order, and again; 255 is taken.
+    /// Adds an item to a section. Sections may appear in any order and more than once. Section 255 is reserved.
     pub fn item<T: Serialize + ?Sized>(&mut self, section: u8, item: &T) -> Result<(), SnapshotError> {
         if section == END {
             return Err(self.failed(Why::Section { got: section }));
@@ -89,7 +89,7 @@ impl<W: Write> Writer<W> {
         Ok(())
     }
 
-    /// Ends the snapshot and gives the output back. Without it, no reader takes the snapshot.
+    /// Writes the trailer and returns the output. Readers reject a snapshot without a trailer.
     pub fn finish(mut self) -> Result<W, SnapshotError> {
         self.flush()?;
         self.section = END;
@@ -104,7 +104,7 @@ impl<W: Write> Writer<W> {
         if self.items == 0 {
             return Ok(());
         }
-        let length = u32::try_from(self.chunk.len() - CHUNK_HEADER_BYTES).expect("a chunk has a bound");
+        let length = u32::try_from(self.chunk.len() - CHUNK_HEADER_BYTES).expect("the chunk size is bounded");
         let (head, body) = self.chunk.split_at_mut(CHUNK_HEADER_BYTES);
         head[0] = self.section;
         head[1..5].copy_from_slice(&self.items.to_le_bytes());
@@ -142,10 +142,10 @@ pub struct Reader<R> {
     ended: bool,
 }
 
-/// Some items of one section, in the order in which they were written.
+/// Consecutive items of one section, in write order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Chunk {
-    /// Which section.
+    /// The section number.
     pub section: u8,
     items: u32,
     body: Vec<u8>,
@@ -175,12 +175,12 @@ impl<R: Read> Reader<R> {
         Ok(reader)
     }
 
-    /// Whose snapshot it is.
+    /// The ID of the cluster that wrote the snapshot.
     pub const fn cluster(&self) -> [u8; 16] {
         self.cluster
     }
 
-    /// The next chunk; none once the end came and everything that was read is what was written.
+    /// Reads the next chunk. Returns `None` after the trailer has been read and verified.
     pub fn chunk(&mut self) -> Result<Option<Chunk>, SnapshotError> {
         if self.ended {
             return Ok(None);
@@ -236,7 +236,7 @@ impl<R: Read> Reader<R> {
 }
 
 impl Chunk {
-    /// Its items, which must all be read: what is left over is an error too.
+    /// Decodes all items. Trailing bytes are an error.
     pub fn items<T: DeserializeOwned>(&self) -> Result<Vec<T>, SnapshotError> {
         let failed = |why| SnapshotError { at_byte: self.at_byte, why: Why::Items(why) };
         let mut items = Vec::new();
@@ -252,86 +252,75 @@ impl Chunk {
         Ok(items)
     }
 
-    /// What to say of a section that the caller does not know.
+    /// The error to return if the caller does not know this chunk's section.
     pub const fn unknown(&self) -> SnapshotError {
         SnapshotError { at_byte: self.at_byte, why: Why::Section { got: self.section } }
     }
 }
 
-/// A snapshot that can't be written or must not be taken.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// A snapshot cannot be written or is invalid.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("snapshot, byte {at_byte}: {why}")]
 pub struct SnapshotError {
-    /// Where in the stream: the start of the header or chunk that it is about.
+    /// The offset of the affected header or chunk.
     pub at_byte: u64,
-    /// What.
+    /// The cause.
     pub why: Why,
 }
 
-/// Why a snapshot can't be written or must not be taken.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// The cause of a [`SnapshotError`].
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Why {
-    /// The stream itself failed.
+    /// The underlying stream failed.
+    #[error("{0}")]
     Io(ErrorKind),
-    /// It begins like something else.
+    /// The stream does not start with the snapshot's magic bytes.
+    #[error("expected magic bytes {MAGIC:02x?}, got {got:02x?}")]
     Magic {
-        /// What it begins with.
+        /// The first bytes of the stream.
         got: Vec<u8>,
     },
-    /// A version that this program does not know.
+    /// The format version is not supported.
+    #[error("unsupported version {got}, expected {known}")]
     Version {
-        /// The one that is known.
+        /// The supported version.
         known: u16,
-        /// The one that came.
+        /// The snapshot's version.
         got: u16,
     },
-    /// It ends before its end.
+    /// The stream ends before the trailer.
+    #[error("unexpected end of file")]
     Cut,
-    /// It goes on after its end.
+    /// The stream continues after the trailer.
+    #[error("unexpected data after the end")]
     Trailing,
-    /// These bytes are not those that were written here.
+    /// A checksum does not match.
+    #[error("checksum mismatch")]
     Checksum,
-    /// An item or a chunk that is longer than [`MOST_CHUNK_BYTES`].
+    /// An item or chunk is larger than `MAX_CHUNK_BYTES`.
+    #[error("{bytes} bytes exceed the chunk limit of {MOST_CHUNK_BYTES} bytes")]
     TooLong {
-        /// How long it is.
+        /// The size.
         bytes: u64,
     },
-    /// A section that may not be, or that nobody knows.
+    /// The section number is reserved or unknown.
+    #[error("unknown section {got}")]
     Section {
-        /// Its number.
+        /// The section number.
         got: u8,
     },
-    /// Whole, but not the items that were expected.
+    /// The chunk is intact, but its items do not decode.
+    #[error("{0}")]
     Items(Unreadable),
-    /// Other numbers of items than its end says.
+    /// The item counts differ from those in the trailer.
+    #[error("expected item counts {expected:?} by section, got {got:?}")]
     Totals {
-        /// What the end says, by section.
+        /// The counts in the trailer, by section.
         expected: BTreeMap<u8, u64>,
-        /// What came.
+        /// The counts read.
         got: BTreeMap<u8, u64>,
     },
 }
-
-impl std::fmt::Display for SnapshotError {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "snapshot, byte {}: ", self.at_byte)?;
-        match &self.why {
-            Why::Io(kind) => write!(f, "{kind}"),
-            Why::Magic { got } => write!(f, "expected to begin with {MAGIC:02x?}, {got:02x?} came"),
-            Why::Version { known, got } => write!(f, "version {got} is not known; known is {known}"),
-            Why::Cut => write!(f, "expected more, the end came"),
-            Why::Trailing => write!(f, "expected the end, more came"),
-            Why::Checksum => write!(f, "the checksum is another one: not what was written here"),
-            Why::TooLong { bytes } => write!(f, "{bytes} bytes; at most {MOST_CHUNK_BYTES} are taken"),
-            Why::Section { got } => write!(f, "no section has the number {got}"),
-            Why::Items(why) => write!(f, "{why}"),
-            Why::Totals { expected, got } => {
-                write!(f, "expected {expected:?} items by section, {got:?} came")
-            }
-        }
-    }
-}
-
-impl std::error::Error for SnapshotError {}
 
 fn checksum(chain: u32, parts: &[&[u8]]) -> u32 {
     let mut hasher = crc32fast::Hasher::new_with_initial(chain);

@@ -99,7 +99,7 @@ fn chunks_can_be_neither_left_out_nor_moved() {
 fn errors_say_what_was_expected_and_what_came() {
     let mut writer = Writer::begin(CLUSTER, Vec::new()).expect("memory");
     let huge = writer.item(1, &vec![0_u8; MOST_CHUNK_BYTES]).expect_err("with its length it is longer");
-    assert_eq!(huge.to_string(), "snapshot, byte 30: 1048579 bytes; at most 1048576 are taken");
+    assert_eq!(huge.to_string(), "snapshot, byte 30: 1048579 bytes exceed the chunk limit of 1048576 bytes");
     assert_eq!(writer.item(255, &1_u8).expect_err("the end's number").why, Why::Section { got: 255 });
     writer.item(1, &(5_u32, "kept")).expect("a refused item leaves nothing behind");
     writer.item(9, &5_u32).expect("memory");
@@ -109,7 +109,7 @@ fn errors_say_what_was_expected_and_what_came() {
     let mut newer = bytes.clone();
     newer[8] = 2;
     let refused = read(&newer).expect_err("newer");
-    assert_eq!(refused.to_string(), "snapshot, byte 0: version 2 is not known; known is 1");
+    assert_eq!(refused.to_string(), "snapshot, byte 0: unsupported version 2, expected 1");
     let mut reader = Reader::begin(bytes.as_slice()).expect("whole");
     let chunk = reader.chunk().expect("whole").expect("a chunk");
     assert!(matches!(chunk.items::<u8>().expect_err("another type").why, Why::Items(_)));

@@ -1,4 +1,4 @@
-//! What the world's ledger and a group's tell each other. Both logs keep these: since data format 3.
+//! Messages between the global ledger and regional ledgers. Both logs store them, since data format 3.
 
 use std::collections::BTreeMap;
 
@@ -10,126 +10,128 @@ use crate::ledger::rows::{Row, RowKey};
 use crate::time::{Span, Timestamp};
 use crate::unit::Amount;
 
-/// How much of each bucket of a budget is for one region alone, by the region's name.
+/// By region name, the amount of each of a budget's buckets that only that region may spend.
 pub type Reserved = BTreeMap<String, Amount>;
 
-/// A command about regions. None does more when it is applied twice.
+/// A command for regional groups and reserves. All of them are idempotent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RegionCommand {
     /// Replaces a budget's reserves.
     Reserve {
         /// The budget's name.
         name: String,
-        /// All of them.
+        /// The complete set of reserves.
         reserved: Reserved,
     },
-    /// Gives a region a group, unless it has one.
+    /// Creates a group for a region, unless it has one.
     Found {
-        /// Its name.
+        /// The region's name.
         region: String,
-        /// The node that starts the group's log.
+        /// The node that bootstraps the group's log.
         founder: NodeId,
     },
-    /// A group is to give everything back, and end.
+    /// Tells a group to return its balance and shut down.
     Close {
-        /// Which one.
+        /// The group.
         group: SessionId,
     },
-    /// A group will never report again: its leases count as spent, and its advances stay withheld as far as its mandate goes.
+    /// Abandons a group that will never report again. Its leases count as spent, and its advances stay withheld for the
+    /// windows that its mandate covers.
     GiveUp {
-        /// Which one.
+        /// The group.
         group: SessionId,
     },
-    /// An operator frees the advances of a group that was given up.
+    /// Frees the advances of an abandoned group, at an operator's request.
     Release {
-        /// Which one.
+        /// The group.
         group: SessionId,
     },
-    /// A group reports.
+    /// Applies a group's report.
     Report {
-        /// Which one.
+        /// The group.
         group: SessionId,
-        /// The nodes that keep its log.
+        /// The group's current voters.
         voters: Vec<NodeId>,
-        /// What it says.
+        /// The report.
         report: Report,
     },
-    /// For a group's ledger: applies notices, and drafts the next report if one is due. The first one makes it a group's.
+    /// Applies notices to a regional ledger, and drafts the next report if one is due. The first such command makes an
+    /// empty ledger regional.
     Hear(Notices),
 }
 
-/// What changed in a group since its last report.
+/// A group's changes since its last report.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Report {
-    /// One more than the last one's.
+    /// Increases by one with each report.
     pub sequence: u64,
-    /// How many notices the group has applied.
+    /// The number of notices that the group has applied.
     pub(super) heard: u64,
     pub(super) news: Vec<News>,
     pub(super) rows: Vec<(RowKey, Row)>,
-    /// No bucket's news were left for the next one.
+    /// No bucket delta was deferred to the next report.
     pub(super) is_whole: bool,
-    /// The group has nothing any more, and lends nothing again.
+    /// The final report: the group holds nothing and will grant nothing more.
     pub(super) is_last: bool,
 }
 
-/// What changed in one bucket.
+/// The changes to one bucket since the last report.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct News {
     pub(super) bucket: BucketName,
     pub(super) window: Span,
-    /// The advance that was taken, in the first news of a bucket.
+    /// The advance that was taken. Only set in a bucket's first delta.
     pub(super) claim: Option<Amount>,
     pub(super) refilled: Amount,
     pub(super) settled: Amount,
-    /// The part of `settled` that lost nodes may have spent.
+    /// The part of `settled` that lost nodes forfeited.
     pub(super) forfeited: Amount,
     pub(super) overrun: Amount,
     pub(super) returned: Amount,
-    /// What the group has and has not lent on.
+    /// The amount that the group holds and has not leased to a node.
     pub(super) idle: Amount,
-    /// Whether its nodes asked for some lately: then a recall gets a part at most.
+    /// Whether nodes requested a grant recently. If so, a recall takes only part of the balance.
     pub(super) is_in_use: bool,
     pub(super) wish: Wish,
 }
 
-/// What a group asks of a bucket.
+/// A group's request concerning one bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Wish {
     Nothing,
-    /// Stock, and what waiting requests lack: all of them, and the one that lacks least.
+    /// `want` restocks the group. `need` is the total shortfall of waiting requests, and `least` the smallest one.
     More {
         want: Amount,
         need: Amount,
         least: Amount,
     },
-    /// What is missing of a whole advance, or nothing.
+    /// The amount missing from a full advance. It is granted in full or not at all.
     TopUp(Amount),
     Close,
 }
 
-/// A run of notices.
+/// A consecutive range of notices.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Notices {
-    /// How many came before these.
+    /// The number of notices before this range.
     pub(super) after: u64,
-    /// In their order.
+    /// The notices, in order.
     pub notices: Vec<Notice>,
-    /// Whether the world had no more.
+    /// Whether the global ledger had no further notices.
     pub(super) is_all: bool,
 }
 
-/// What the world tells a group.
+/// A message from the global ledger to a group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Notice(pub(super) Told);
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Told {
-    /// The report on its way was applied. What it led to follows.
+    /// The pending report was applied. The notices that it caused follow.
     Taken {
         at: Timestamp,
     },
-    /// A budget is new or changed; None: deleted.
+    /// A budget was created or updated, or deleted if `budget` is `None`.
     Terms {
         id: BudgetId,
         budget: Option<Box<Budget>>,
@@ -145,7 +147,7 @@ pub(super) enum Told {
         covered: Amount,
         outlook: Outlook,
     },
-    /// Give back, but for what is left of the region's reserve.
+    /// Asks the group to return its balance, except for `keep`, the remainder of the region's reserve.
     Recall {
         bucket: BucketName,
         window: Span,
@@ -155,44 +157,44 @@ pub(super) enum Told {
     Close,
 }
 
-/// See the module's words.
+/// The amount that a group may spend from any bucket of a budget without asking the global ledger.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Advance {
     pub(super) amount: Amount,
-    /// The group's part of a rolling budget's limit.
+    /// The group's share of a rolling budget's limit.
     pub(super) rate: Amount,
 }
 
-/// What else a group could get of a bucket, so that it can refuse without asking.
+/// How much more of a bucket a group could get. This lets the group deny a request without asking.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Outlook {
-    /// By asking, or by a recall.
+    /// Available on request or through a recall.
     pub(super) soon: Amount,
-    /// If all came back that others hold.
+    /// Available if all other holders returned everything.
     pub(super) at_best: Amount,
-    /// What those hold who are silent.
+    /// Held by unresponsive sessions.
     pub(super) silent: Amount,
-    /// The most that the bucket ever has.
+    /// The bucket's capacity.
     pub(super) most: Amount,
-    /// How much the group had given back by then, in all.
+    /// The total that the group had returned at that time.
     pub(super) returned: Amount,
 }
 
-/// Why something is recalled from a group.
+/// The reason for a recall from a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::ledger) enum Urgency {
-    /// It only has to claim the bucket.
+    /// The group only has to claim the bucket.
     None,
-    /// Another region runs low. Each would have so much if what is unlent were divided evenly.
+    /// Another region is running low. `even` is each region's share if the unleased amount were divided equally.
     Wanted { even: Amount },
-    /// Requests wait elsewhere.
+    /// Requests are waiting elsewhere.
     Needed,
-    /// More is out than the bucket has.
+    /// Leases and advances exceed the bucket's balance.
     Owed,
 }
 
 impl Notices {
-    /// The world has nothing new for a ledger that has `heard` so many.
+    /// An empty range for a regional ledger that has applied `applied` notices.
     pub const fn none(heard: u64) -> Self {
         Self { after: heard, notices: Vec::new(), is_all: true }
     }

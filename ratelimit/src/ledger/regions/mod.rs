@@ -1,26 +1,28 @@
-//! Quota by region. A region with enough nodes has a *group*: a ledger of its own that leases from the *world's* ledger, the
-//! cluster's, and lends to the region's nodes.
+//! Regional quota. A region with enough nodes has a *group*: its own ledger, which leases from the cluster's *global*
+//! ledger and grants leases to the region's nodes.
 //!
 //! ```text
-//!  wallets ── batches ──▶ the group's ledger ── reports ──▶ the world's ledger ◀── batches ── wallets of other regions
-//!          ◀── answers ──     (borrower)     ◀── notices ──      (lender)
+//!  wallets ── batches ──▶ regional ledger ── reports ──▶ global ledger ◀── batches ── wallets of other regions
+//!          ◀─ responses ─   (borrower)    ◀── notices ──    (lender)
 //! ```
 //!
-//! | word | means |
+//! | term | meaning |
 //! | --- | --- |
-//! | advance | what a group may spend of any bucket of a budget before it has asked |
-//! | claim | a group says that it took its advance of a bucket, which is a lease from then on |
-//! | mandate | advances are of windows that begin before this time; reports renew it |
-//! | reserve | what only one region may spend of each bucket, with a group or without one |
+//! | advance | the amount that a group may spend from any bucket of a budget without asking |
+//! | claim | a group's report that it took its advance of a bucket, which turns the advance into a lease |
+//! | mandate | a deadline that reports renew; advances apply only to windows that begin before it |
+//! | reserve | the part of each bucket that only one region may spend, with or without a group |
 //!
-//! Reports and notices are numbered, and each is applied once and in order. So they say what changed, not totals.
+//! Reports and notices are numbered and applied exactly once, in order. They therefore carry deltas, not totals.
 //!
-//! 1. The world grants nothing of an advance that is not claimed, and a budget's advances together are at most its limit.
-//! 2. The world withholds a larger advance before the group hears of it. Buckets that have no room for it are recalled first,
-//!    so that the group opens them with the old one.
-//! 3. The world withholds a smaller advance only after the group has heard of it and has claimed all that it took before.
-//! 4. A group closes a bucket within its window only with a whole advance unspent, which it may then take again.
-//! 5. A group that is cut off refills rolling buckets at its part of the rate. The world stops using that part before.
+//! 1. The global ledger never grants an unclaimed advance to others. A budget's advances total at most its limit.
+//! 2. The global ledger withholds a larger advance before it notifies the group. Buckets that cannot fit the larger
+//!    advance are recalled first, so that the group opens them with the old one.
+//! 3. The global ledger withholds less only after the group has confirmed the smaller advance and claimed everything
+//!    that it took before.
+//! 4. A group closes a bucket before its window ends only with a full advance unspent, which it may then take again.
+//! 5. A disconnected group refills rolling buckets at its share of the rate. The global ledger stops using that share
+//!    first.
 
 mod borrower;
 mod lender;
@@ -42,26 +44,26 @@ use super::outcome::{Nudge, Outcome};
 use crate::budget::BudgetId;
 use crate::unit::Amount;
 
-/// After so long without a word from the other side, a group refills rolling buckets by itself. Longer than an election.
+/// After this long without contact, a group refills rolling buckets itself. Longer than a leader election.
 const ALONE_AFTER_MS: u64 = 8_000;
-/// A group ends its work so long before its mandate does: its clock may be behind.
+/// A group stops this long before its mandate ends, because its clock may be behind.
 const SKEW_MS: u64 = 60_000;
 
-/// All that a ledger knows of regions. Empty in a cluster without groups and reserves, and then not in its snapshots.
+/// A ledger's regional state. In a cluster without groups or reserves, it is empty and omitted from snapshots.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Regions {
     reserved: BTreeMap<BudgetId, Reserved>,
-    /// What regions with a reserve have spent, by bucket.
+    /// By bucket, the spend of each region that has a reserve.
     spent: BTreeMap<u32, BTreeMap<String, Amount>>,
-    /// In the world's ledger. A group is named by its session.
+    /// Only in the global ledger. A group is identified by its session.
     groups: BTreeMap<SessionId, Group>,
-    /// In a group's.
+    /// Only in a regional ledger.
     borrower: Option<Box<Borrower>>,
 }
 
 impl Ledger {
-    /// Says in which region each node stands. It is not in a snapshot: every member says it again after reading one, and after
-    /// the same entries.
+    /// Sets each node's region. This is not stored in snapshots, so every member must set it after restoring one, and
+    /// at the same log positions.
     pub fn place(&mut self, places: BTreeMap<NodeId, String>) {
         self.places = places;
     }
@@ -71,7 +73,7 @@ impl Ledger {
         &self.regions.groups
     }
 
-    /// Its dealings with the world, if this is a group's ledger.
+    /// The state towards the global ledger, if this is a regional ledger.
     pub fn borrower(&self) -> Option<&Borrower> {
         self.regions.borrower.as_deref()
     }
@@ -97,13 +99,13 @@ impl Regions {
         self.groups.contains_key(&session)
     }
 
-    /// A bucket is closed, and its place may become another's.
+    /// Drops references to a closed bucket, whose slot may be reused.
     pub(super) fn forget_bucket(&mut self, slot: u32) {
         self.spent.remove(&slot);
         self.groups.values_mut().for_each(|group| _ = group.recalled.remove(&slot));
     }
 
-    /// The same for a lease.
+    /// Drops references to an ended lease, whose slot may be reused.
     pub(super) fn forget_lease(&mut self, session: SessionId, slot: u32) {
         if let Some(group) = self.groups.get_mut(&session) {
             group.leases.remove(&slot);

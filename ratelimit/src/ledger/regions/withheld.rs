@@ -1,4 +1,4 @@
-//! What is free in a bucket and still not for whoever asks: advances, and the reserves of other regions.
+//! The part of a bucket's free amount that a session cannot be granted: advances and other regions' reserves.
 
 use super::messages::Reserved;
 use crate::budget::{BucketName, BudgetId};
@@ -10,19 +10,19 @@ use crate::time::Timestamp;
 use crate::unit::Amount;
 use crate::window::Window;
 
-/// Groups of a cluster, and reserves of a budget.
+/// Max groups per cluster, and max reserves per budget.
 pub const MOST_REGIONS: usize = 64;
 
-/// Of one bucket, as one region sees it.
+/// The amounts of one bucket that are withheld from one region.
 #[derive(Clone, Copy, Debug, Default)]
 pub(in crate::ledger) struct Withheld {
     /// Advances that can be recalled.
     pub(in crate::ledger) advanced: i128,
-    /// Advances of groups that are silent.
+    /// Advances of unresponsive groups.
     pub(in crate::ledger) silent: i128,
-    /// What other regions have not taken of their reserves.
+    /// The part of other regions' reserves that is neither spent nor leased.
     reserved: i128,
-    /// The same if they gave back all that they hold.
+    /// The same if those regions returned all their leases.
     pub(in crate::ledger) barred: i128,
 }
 
@@ -32,7 +32,7 @@ impl Ledger {
         self.regions.reserved.get(&budget)
     }
 
-    /// What other regions have not spent of their reserves in a bucket, open or not.
+    /// The unspent reserves of other regions in a bucket, which need not be open.
     pub fn reserved_elsewhere(&self, name: &BucketName, start: Timestamp, region: &str) -> Amount {
         let Some(reserved) = self.reserved(name.budget) else { return 0 };
         match self.find(name, start) {
@@ -49,13 +49,13 @@ impl Ledger {
     ) -> Result<(), Rejected> {
         let (id, budget) = self.budget(name).ok_or(Rejected::UnknownBudget)?;
         if reserved.len() > MOST_REGIONS || reserved.keys().any(|region| region.len() > MOST_NAME_BYTES) {
-            return Err(Rejected::invalid("reserved", format!("at most {MOST_REGIONS} regions' names")));
+            return Err(Rejected::invalid("reserved", format!("at most {MOST_REGIONS} valid region names")));
         }
         let sum = reserved.values().copied().fold(0, Amount::saturating_add);
         if sum > budget.limit || sum > 0 && matches!(budget.window, Window::Rolling(_)) {
             return Err(Rejected::invalid(
                 "reserved",
-                "at most the limit in all, of a window that does not roll",
+                "a total of at most the limit, and no rolling window",
             ));
         }
         self.regions.reserved.insert(id, reserved.clone());
@@ -67,13 +67,13 @@ impl Ledger {
         Ok(())
     }
 
-    /// What is free for this session's region. Below zero where more is out and promised than there is.
+    /// The free amount for the session's region. Negative if leases, advances and reserves exceed the balance.
     pub(in crate::ledger) fn free_for(&self, slot: u32, session: SessionId) -> i128 {
         let Withheld { advanced, silent, reserved, .. } = self.withheld(slot, session);
         self.free(slot) - advanced - silent - reserved
     }
 
-    /// What may be granted to it now.
+    /// The amount that may be granted to the session now.
     pub(in crate::ledger) fn grantable(&self, slot: u32, session: SessionId) -> Amount {
         self.buckets[slot].grantable(self.free_for(slot, session))
     }
@@ -108,20 +108,20 @@ impl Ledger {
                 all.barred += i128::from(unspent);
             }
         }
-        // Reserves that were made late in a window may be more than is left: then each region's own comes first.
+        // Reserves created late in a window may exceed the remainder. Each region's own reserve then takes priority.
         let free = self.free(slot) - all.silent;
         all.reserved = all.reserved.min(free - all.advanced - own_untaken).max(0);
         all.barred = all.barred.min(free + i128::from(bucket.outstanding) - own_unspent).max(0);
         all
     }
 
-    /// What a region has not spent of its reserve.
+    /// The unspent part of a region's reserve.
     pub(super) fn reserve_left(&self, slot: u32, region: &str) -> Amount {
         let of = |all: Option<&Reserved>| all.and_then(|all| all.get(region)).copied().unwrap_or(0);
         of(self.reserved(self.buckets[slot].budget)).saturating_sub(of(self.regions.spent.get(&slot)))
     }
 
-    /// Counts what a lease's holder spent against its region's reserve.
+    /// Counts a lease's spend against the reserve of its holder's region.
     pub(in crate::ledger) fn spend_reserved(&mut self, lease: u32, amount: Amount) {
         let (slot, session) = (self.leases[lease].bucket, self.leases[lease].session);
         let Some(reserved) = self.reserved(self.buckets[slot].budget) else { return };

@@ -1,29 +1,29 @@
-//! Who called, and by which key. Rows have both in one text, so that those of older programs, which know no keys, are read as
-//! they are.
+//! Splits a row's caller string into consumer and API key. Both share one string, so that rows from older versions,
+//! which have no key, stay readable.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::names::{NameId, Names};
 
-/// Stands between the consumer and the name of the key; neither can have it.
+/// Separates the consumer from the key name. Neither may contain it.
 pub(super) const MARK: char = '\u{1f}';
 
-/// The number of a text.
+/// The ID of an interned consumer or key name.
 pub(super) type TextId = u32;
 
-/// All names as of some moment, and the two parts of each.
+/// A copy of the name table, with each name split into consumer and key.
 #[derive(Debug, Default)]
 pub(super) struct Callers {
     names: Vec<Arc<str>>,
     texts: Vec<Arc<str>>,
     known: BTreeMap<Arc<str>, TextId>,
-    /// By the name's number.
+    /// Indexed by `NameId`.
     parts: Vec<(TextId, TextId)>,
 }
 
 impl Callers {
-    /// Reads up to `most` names that it has not read yet. True once it knows all.
+    /// Copies up to `max` new names. Returns true once all names are copied.
     pub(super) fn read(&mut self, names: &Names, most: usize) -> bool {
         for name in names.after(self.names.len()).take(most) {
             let parts = match name.split_once(MARK) {
@@ -41,13 +41,13 @@ impl Callers {
             return *known;
         }
         let id =
-            TextId::try_from(self.texts.len()).expect("there are fewer than twice as many texts as names");
+            TextId::try_from(self.texts.len()).expect("each name adds at most two texts");
         self.texts.push(Arc::clone(text));
         self.known.insert(Arc::clone(text), id);
         id
     }
 
-    /// Consumer and key of a name.
+    /// The consumer and key of a name.
     pub(super) fn parts(&self, name: NameId) -> (TextId, TextId) {
         self.parts.get(name.place()).copied().unwrap_or_default()
     }

@@ -1,5 +1,5 @@
-//! What rows are told apart by. Batches, journals and snapshots have three texts a row; further columns stand behind the
-//! first and the third, so that rows which lack them are read as they are.
+//! The columns of a row. Batches, journals and snapshots store three strings per row. Additional columns are appended
+//! to the first and third, so that rows without them stay readable.
 //!
 //! ```text
 //! consumer ␟ key ␟ user ␟ end user ␟ organization ␟ team  |  model  |  backend ␟ served model ␟ route ␟ region ␟ tags
@@ -8,45 +8,45 @@
 use super::callers::MARK;
 use super::{RowKey, Rows};
 
-/// A longer value is booked as [`Rows::OTHER`].
+/// A longer value is recorded as [`Rows::OTHER`].
 const MOST_VALUE_BYTES: usize = 256;
-/// The same for all tags of a row.
+/// The same limit for all tags of a row together.
 const MOST_TAGS_BYTES: usize = 1_000;
 
 /// A text column of the ledger.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Column {
-    /// Who called, as `namespace/name`.
+    /// The consumer, as `namespace/name`.
     Consumer,
     /// The name of the consumer's key.
     Key,
-    /// The consumer's user at that time.
+    /// The consumer's user at the time of the request.
     User,
-    /// For whom the consumer called.
+    /// The end user that the consumer acted for.
     EndUser,
-    /// The consumer's organisation at that time.
+    /// The consumer's organization at the time of the request.
     Organization,
-    /// The consumer's team at that time.
+    /// The consumer's team at the time of the request.
     Team,
-    /// What the client asked for.
+    /// The model that the client requested.
     Model,
-    /// Who answered, as `namespace/name`.
+    /// The backend that responded, as `namespace/name`.
     Backend,
-    /// What the backend was asked for.
+    /// The model name sent to the backend.
     ServedModel,
     /// The route, as `namespace/name`.
     Route,
-    /// The region of the node that served.
+    /// The region of the node that served the request.
     Region,
-    /// A JSON object whose names and values need no escapes.
+    /// A JSON object whose names and values need no escaping.
     Tags,
 }
 
-/// A value for each [`Column`], in the order of [`Column::ALL`]. Empty where there is none.
+/// One value per [`Column`], in the order of [`Column::ALL`]. A missing value is empty.
 pub type Texts<'a> = [&'a str; Column::ALL.len()];
 
 impl Column {
-    /// In the order of their numbers.
+    /// All columns, in declaration order.
     pub const ALL: [Self; 12] = [
         Self::Consumer,
         Self::Key,
@@ -62,7 +62,7 @@ impl Column {
         Self::Tags,
     ];
 
-    /// Its name in volumes, queries and answers.
+    /// The column's name in volumes, queries and responses.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Consumer => "consumer",
@@ -80,19 +80,19 @@ impl Column {
         }
     }
 
-    /// Whether it names single callers, of whom there may be millions.
+    /// Whether the column identifies individual callers, and so may have millions of values.
     pub const fn is_personal(self) -> bool {
         matches!(self, Self::Consumer | Self::Key | Self::User | Self::EndUser)
     }
 
-    /// Whether its values are `namespace/name`.
+    /// Whether the column's values have the form `namespace/name`.
     pub const fn has_namespace(self) -> bool {
         matches!(self, Self::Consumer | Self::Backend | Self::Route)
     }
 }
 
 impl RowKey {
-    /// The key of a row with all columns. Only for tables that [are archived](Rows::archive).
+    /// Builds a key with all columns. Only valid for [archived](Rows::archive) tables.
     pub fn detailed(texts: &Texts<'_>, hour: u32) -> Self {
         let joined = |columns: &[Column]| {
             let mut all = String::with_capacity(96);
@@ -115,7 +115,7 @@ impl RowKey {
     }
 }
 
-/// The columns in a row's three texts.
+/// Splits a row's three strings into columns.
 pub(super) fn split([consumer, model, backend]: [&str; 3]) -> Texts<'_> {
     let mut texts = Texts::default();
     let (who, rest) = texts.split_at_mut(Column::Model as usize);

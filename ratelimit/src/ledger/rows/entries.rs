@@ -1,4 +1,4 @@
-//! A table's rows, copied out in pieces, so that a reader never keeps the table from its writer for long.
+//! Copies rows out of a table in pages, so that a reader never blocks the writer for long.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -6,19 +6,19 @@ use std::sync::Arc;
 use super::columns::{self, Texts};
 use super::{Change, Place, Row, Rows, Term};
 
-/// A row, or an operator's change to one.
+/// A row, or an operator's correction to a row.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
     names: [Arc<str>; 3],
-    /// When.
+    /// The time period.
     pub term: Term,
-    /// What was settled.
+    /// The settled usage.
     pub row: Row,
-    /// What operators added or took away.
+    /// The operator's correction.
     pub change: Change,
 }
 
-/// How far a table has been read.
+/// A reader's position in a table.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Cursor {
     booked: Option<Place>,
@@ -26,14 +26,14 @@ pub struct Cursor {
 }
 
 impl Entry {
-    /// What it is about.
+    /// The entry's column values.
     pub fn texts(&self) -> Texts<'_> {
         columns::split(self.names.each_ref().map(|name| &**name))
     }
 }
 
 impl Rows {
-    /// Up to `most` further rows, and as many changes. Empty at the end.
+    /// The next page: up to `max` rows and up to `max` corrections. Empty at the end.
     pub fn entries(&self, cursor: &mut Cursor, most: usize) -> Vec<Entry> {
         let after =
             |place: Option<Place>| (place.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
@@ -55,23 +55,23 @@ impl Rows {
         entries
     }
 
-    /// How many entries it has.
+    /// The number of rows and corrections.
     pub fn count(&self) -> usize {
         self.booked.len() + self.changes.len()
     }
 
-    /// The oldest hour in it. Looks at every row.
+    /// The oldest hour in the table. Scans every row.
     pub fn first_hour(&self) -> Option<u32> {
         self.booked.keys().chain(self.changes.keys()).map(|place| place.term.first_hour).min()
     }
 
-    /// The day on which rows last moved by folding. A [`Cursor`] from before is of no use.
+    /// The day of the last rollup. A [`Cursor`] from before a rollup is invalid.
     pub const fn folded_on(&self) -> u32 {
         self.folded_on
     }
 
-    /// From now on old rows leave for volumes: they fold no more, and names may hold all columns. Not in snapshots, since it
-    /// follows from the cluster's format.
+    /// Switches to archiving old rows in volumes. Rollups stop, and names may contain all columns. The flag is not
+    /// stored in snapshots, because it follows from the cluster's data format.
     pub const fn archive(&mut self) {
         self.is_archived = true;
     }

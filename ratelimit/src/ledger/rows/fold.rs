@@ -1,6 +1,6 @@
-//! Old rows fold: hours into days, days into months, months into years, by rule and once a day. Whole ones only, so that no
-//! day or month is half folded; sums stay the same. What is booked late to an hour that was folded makes a row of that hour
-//! again, which folds with the next day.
+//! Rolls up old rows once a day: hours into days, days into months and months into years. Only complete periods are
+//! rolled up, and totals do not change. Late usage for a rolled-up hour creates a new hourly row, which is rolled up
+//! the next day.
 
 use std::collections::BTreeMap;
 
@@ -9,31 +9,31 @@ use serde::{Deserialize, Serialize};
 use super::term::month_number;
 use super::{Change, Grain, MOST_ROWS, Place, Row, Rows, Term};
 
-/// Hours of a day of UTC.
+/// Hours in a UTC day.
 const DAY_HOURS: u32 = 24;
 
-/// How long rows stay as fine as they were booked.
+/// How long rows keep each granularity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Retention {
-    /// For how many days hours stay by themselves, counted from the end of their day. Only today's do in a table that is
-    /// more than half full.
+    /// Days to keep hourly rows, counted from the end of their day. A table that is more than half full keeps only
+    /// today's.
     pub days_of_hours: u32,
-    /// Days by themselves, counted from the end of their month.
+    /// Days to keep daily rows, counted from the end of their month.
     pub keep_days: u32,
-    /// Months by themselves, counted from the end of their year.
+    /// Months to keep monthly rows, counted from the end of their year.
     pub keep_months: u32,
 }
 
 impl Default for Retention {
-    /// Hours for a week; days for more than a year, so that a month can be compared with the same one a year before; months
-    /// for five years.
+    /// Keeps hours for a week and months for five years. Days are kept for over a year, so that a month can be compared
+    /// with the same month a year earlier.
     fn default() -> Self {
         Self { days_of_hours: 7, keep_days: 400, keep_months: 60 }
     }
 }
 
 impl Retention {
-    /// What a row is kept as.
+    /// The period that a row belongs in as of `today`.
     fn kept(self, term: Term, today: u32) -> Term {
         let ended = |term: Term, days: u32| {
             let due = (term.end_hour() / DAY_HOURS).checked_add(days);
@@ -55,7 +55,7 @@ impl Retention {
 }
 
 impl Rows {
-    /// Folds what is old by `today`. Does nothing when asked again on the same day.
+    /// Rolls up the rows that are old as of `today`. A second call on the same day does nothing.
     pub fn fold(&mut self, today: u32, retention: Retention) {
         if self.is_archived || today <= self.folded_on {
             return;
@@ -72,7 +72,7 @@ impl Rows {
 fn fold<T: Default>(table: &mut BTreeMap<Place, T>, merge: fn(&mut T, &T), kept: impl Fn(Term) -> Term) {
     let old: Vec<_> = table.extract_if(.., |place, _| kept(place.term) != place.term).collect();
     for (place, entry) in old {
-        // Never more than were taken out: the table does not grow.
+        // At most one row is inserted per row removed, so the table does not grow.
         merge(table.entry(Place { term: kept(place.term), ..place }).or_default(), &entry);
     }
 }

@@ -1,9 +1,9 @@
-//! Who spent what: totals by consumer, model, backend and hour. Rows are only ever added to; what an operator says of them
-//! stands beside them. Old hours fold into days, those into months, those into years (`fold`); any period can be asked for
-//! (`query`). In a cluster that writes volumes nothing folds: the whole table is taken out from time to time (`entries`).
+//! Usage totals by consumer, model, backend and hour. Rows only grow, and operators' corrections are stored separately.
+//! Old hours are rolled up into days, months and years (`rollup`), and any period can be queried (`query`). A cluster
+//! that writes volumes does no rollups and periodically exports the whole table instead (`entries`).
 //!
-//! Names are kept once (`names`), so that a row takes some two hundred bytes however long its names are. All collections
-//! are bounded: what does not fit is booked to [`Rows::OTHER`], so that totals stay right.
+//! Names are interned (`names`), so a row takes about 200 bytes regardless of its names. All collections are bounded.
+//! Usage that does not fit is recorded under [`Rows::OTHER`], so totals stay correct.
 
 mod callers;
 mod columns;
@@ -27,44 +27,44 @@ use names::{NameId, Names};
 pub use query::{Asking, GroupBy, Line, Query};
 pub use term::{Grain, Term};
 
-/// The most rows, and the most changes, that are kept by name. Past it, what is new goes to the hour's row of
-/// [`Rows::OTHER`]. Fewer in tests, which fill the table.
+/// Max named rows, and max corrections. Beyond this, new usage goes to the hour's [`Rows::OTHER`] row. Lower in tests,
+/// which reach the limit.
 const MOST_ROWS: usize = if cfg!(test) { 20_000 } else { 2_000_000 };
-/// How many rows of that kind there may be. Past it, it is the year's: nine thousand more at most.
+/// Max hourly overflow rows. Beyond this, usage goes to the year's overflow row, which adds at most 9,000 rows.
 const MOST_OTHER_ROWS: usize = 4_000;
-/// The longest name, in bytes.
+/// Max length of a name.
 const MOST_NAME_BYTES: usize = 256;
-/// The same where names hold all columns.
+/// Max length of a name that contains all columns.
 const MOST_DETAILED_BYTES: usize = 2_048;
 
-/// What a row is about.
+/// Identifies a row.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct RowKey {
-    /// Who called, and by which key: see [`RowKey::caller`].
+    /// The consumer and its API key. See [`RowKey::caller`].
     pub consumer: String,
-    /// The model that the client asked for.
+    /// The model that the client requested.
     pub model: String,
-    /// The backend that answered, as `namespace/name`.
+    /// The backend that responded, as `namespace/name`.
     pub backend: String,
     /// Hours since 1970-01-01, UTC.
     pub hour: u32,
 }
 
 impl RowKey {
-    /// Who called, with the name of the key, as rows have both in one text.
+    /// Joins a consumer and the name of its API key into one string.
     pub fn caller(consumer: &str, key: Option<&str>) -> String {
         key.map_or_else(|| consumer.to_owned(), |key| format!("{consumer}{}{key}", callers::MARK))
     }
 }
 
-/// What one request did cost.
+/// The usage of one request.
 #[derive(Clone, Debug)]
 pub struct Settlement {
-    /// The row that it goes to.
+    /// The row to record it in.
     pub key: RowKey,
-    /// Its tokens.
+    /// The token usage.
     pub usage: Usage,
-    /// Whose figures they are.
+    /// The source of the token counts.
     pub certainty: Certainty,
 }
 
@@ -73,34 +73,34 @@ pub struct Settlement {
 pub struct Row {
     /// Settled requests.
     pub requests: u64,
-    /// How many of them were estimated.
+    /// Requests whose usage was estimated.
     pub estimated_requests: u64,
-    /// Tokens of all of them.
+    /// Token usage of all requests.
     pub usage: Usage,
     /// The part of `usage` that was estimated.
     pub estimated_usage: Usage,
-    /// How many of them were never heard of again: what they had reserved counts as spent.
+    /// Requests whose outcome is unknown. Their reservations count as spent.
     pub unknown_requests: u64,
-    /// The part of `usage` that is such a reservation.
+    /// The part of `usage` that comes from those reservations.
     pub unknown_usage: Usage,
-    /// What all of them cost, by the price list in force when each was admitted.
+    /// Total cost, by the price list in effect when each request was admitted.
     pub cost_nano_usd: Amount,
-    /// The newest version of the price list among them; 0 where no price was known.
+    /// The newest price list version used, or 0 if no price was known.
     pub prices: u32,
 }
 
-/// An operator's change to a row.
+/// An operator's correction to a row.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Change {
-    /// Requests more or less.
+    /// Change in requests.
     pub requests: i64,
-    /// Input tokens more or less.
+    /// Change in input tokens.
     pub input: i64,
-    /// Output tokens more or less.
+    /// Change in output tokens.
     pub output: i64,
-    /// Tokens in all, more or less.
+    /// Change in total tokens.
     pub total: i64,
-    /// Nano-dollars more or less.
+    /// Change in cost.
     pub cost_nano_usd: i64,
 }
 
@@ -133,8 +133,8 @@ impl Row {
         self.prices = self.prices.max(other.prices);
     }
 
-    /// What is left without a row that was merged into this one; None where it can't have been. The version of the prices
-    /// stays, as it is no sum.
+    /// Subtracts a row that was merged into this one. `None` if `other` is larger in any field. `prices` is not a sum
+    /// and stays unchanged.
     pub(crate) fn minus(&self, other: &Self) -> Option<Self> {
         Some(Self {
             requests: without(self.requests, other.requests)?,
@@ -148,12 +148,13 @@ impl Row {
         })
     }
 
-    /// Whether nobody knows what its tokens cost. A row whose model got its price within the row's time has one.
+    /// Whether the row has tokens but no known price. A row counts as priced if its model got a price during the row's
+    /// period.
     pub fn is_unpriced(&self) -> bool {
         self.prices == 0 && self.cost_nano_usd == 0 && self.usage.total > 0
     }
 
-    /// Whether it says nothing.
+    /// Whether all totals are zero.
     pub(crate) fn is_empty(&self) -> bool {
         Self { prices: 0, ..*self } == Self::default()
     }
@@ -176,13 +177,13 @@ pub struct Rows {
     names: Names,
     booked: BTreeMap<Place, Row>,
     changes: BTreeMap<Place, Change>,
-    /// The last day on which old rows were folded.
+    /// The day of the last rollup.
     folded_on: u32,
     /// See [`Rows::archive`].
     is_archived: bool,
 }
 
-/// Where a row stands: a [`RowKey`] by numbers, or what several of them have been folded into.
+/// The internal key of a row: interned names and a period, which is longer than an hour after a rollup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 struct Place {
     consumer: NameId,
@@ -192,24 +193,24 @@ struct Place {
 }
 
 impl Rows {
-    /// Stands for consumer, model and backend once there are too many rows to tell them apart, and for names that are too
-    /// long or too many.
+    /// Replaces consumer, model and backend when the table is full, and any name that is too long or exceeds the name
+    /// limit.
     pub const OTHER: &'static str = "_other";
 
-    /// Books one settlement.
+    /// Records one settlement.
     pub fn settle(&mut self, settlement: Settlement) {
         let Settlement { key, usage, certainty } = settlement;
         let place = self.place(&key);
         slot(&mut self.booked, place).add(usage, certainty);
     }
 
-    /// Adds what a batch says of a row.
+    /// Adds a row from a batch.
     pub fn add(&mut self, key: &RowKey, row: &Row) {
         let place = self.place(key);
         slot(&mut self.booked, place).merge(row);
     }
 
-    /// Books an operator's change. It stands beside the row, whose own figures stay what was settled.
+    /// Records an operator's correction. The row's settled totals are not modified.
     pub fn change(&mut self, key: &RowKey, change: &Change) {
         let place = self.place(key);
         slot(&mut self.changes, place).merge(change);
@@ -227,8 +228,8 @@ impl Rows {
         }
     }
 
-    /// All rows, ordered by consumer, model, backend, hour. Those that were folded are named by their first hour:
-    /// [`Rows::query`] tells them apart.
+    /// All rows, ordered by consumer, model, backend and hour. A rolled-up row is keyed by its first hour; use
+    /// [`Rows::query`] to see its period.
     pub fn rows(&self) -> impl Iterator<Item = (RowKey, &Row)> {
         let mut rows: Vec<_> = self.booked.iter().map(|(place, row)| (self.key(place), row)).collect();
         rows.sort_by(|(one, _), (other, _)| one.cmp(other));
@@ -253,7 +254,7 @@ impl Rows {
         }
     }
 
-    /// A full table gets no new rows, and so needs no new names.
+    /// A full table gets no new rows, so it interns no new names.
     fn number(&mut self, name: &str) -> NameId {
         if self.booked.len() < MOST_ROWS {
             self.names.number(name, if self.is_archived { MOST_DETAILED_BYTES } else { MOST_NAME_BYTES })
@@ -273,7 +274,7 @@ impl Rows {
     }
 }
 
-/// What stands at `place`, or where it goes once the table is full.
+/// The value for `row_id`, or the overflow row if the table is full.
 fn slot<T: Default>(table: &mut BTreeMap<Place, T>, place: Place) -> &mut T {
     let place = if table.len() < MOST_ROWS || table.contains_key(&place) {
         place

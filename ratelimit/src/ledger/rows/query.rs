@@ -1,5 +1,5 @@
-//! Who spent what in any period, by any of what rows are told apart by. A table of a million rows is looked at in pieces, so
-//! that whoever writes to it has a turn in between.
+//! Usage queries over any period, with filters and grouping. A large table is scanned in steps, so that the writer can
+//! run in between.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -10,31 +10,31 @@ use super::callers::{Callers, TextId};
 use super::names::NameId;
 use super::{Change, Grain, Place, Row, Rows, Term};
 
-/// What rows are told apart by. What is not asked for is summed up.
+/// A dimension to group by. Rows are summed over all other dimensions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum GroupBy {
-    /// By who called.
+    /// By consumer.
     Consumer,
     /// By consumer and key.
     Key,
-    /// By the model that was asked for.
+    /// By requested model.
     Model,
-    /// By the backend that answered.
+    /// By the backend that responded.
     Backend,
-    /// By hour of UTC.
+    /// By UTC hour.
     Hour,
-    /// By day of UTC. Together with hours, by hours.
+    /// By UTC day, unless `Hour` is also given.
     Day,
-    /// By month of UTC. Together with anything shorter, by that.
+    /// By UTC month, unless a shorter period is also given.
     Month,
 }
 
-/// A question.
+/// A usage query.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Query {
-    /// The first hour, since 1970-01-01.
+    /// The start of the range, in hours since 1970-01-01.
     pub since_hour: u32,
-    /// The first hour that is not asked for any more; none for all.
+    /// The exclusive end of the range. `None` means no end.
     pub until_hour: Option<u32>,
     /// Only this consumer.
     pub consumer: Option<String>,
@@ -42,40 +42,40 @@ pub struct Query {
     pub model: Option<String>,
     /// Only this backend.
     pub backend: Option<String>,
-    /// What the answer's lines are told apart by.
+    /// The dimensions to group the result by.
     pub group_by: Vec<GroupBy>,
 }
 
-/// One line of the answer. What it is not told apart by is None.
+/// One line of a query result. Dimensions that are not grouped by are `None`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Line {
-    /// Who called.
+    /// The consumer.
     pub consumer: Option<String>,
-    /// By which of its keys; empty where it was none, or is not known.
+    /// The API key name. Empty if there was no key or it is unknown.
     pub key: Option<String>,
     /// The model.
     pub model: Option<String>,
     /// The backend.
     pub backend: Option<String>,
-    /// When: as fine as was asked for, or as the rows still are.
+    /// The period, at the requested granularity or coarser if the rows were rolled up.
     pub term: Option<Term>,
-    /// What was settled.
+    /// The settled usage.
     pub row: Row,
-    /// Of the settled requests, those of rows without a price: what they cost is not known, and nothing of it is in `row`.
+    /// Requests in rows without a price. Their cost is unknown and not included in `row`.
     pub unpriced_requests: u64,
-    /// What operators added or took away.
+    /// Operators' corrections.
     pub change: Change,
-    /// The newest row in it: the hour, or what it was folded into.
+    /// The period of the newest row in this line.
     pub last: Option<Term>,
-    /// Rows in it were folded into what is longer than what was asked for: it holds more hours than it says,
-    /// all of those in `term` if there is one.
+    /// The line includes rolled-up rows that are coarser than the query, so it covers more hours than requested: all of
+    /// `term`, if set.
     pub coarse: bool,
 }
 
-/// A line's place in the answer.
+/// The grouping key of a result line.
 type Group = (Option<TextId>, Option<TextId>, Option<NameId>, Option<NameId>, Option<Term>);
 
-/// A question on its way to its answer. All that was booked before it began is counted; of what is booked meanwhile, a part.
+/// A query in progress. It counts all usage recorded before it began, and some of the usage recorded since.
 #[derive(Debug)]
 pub struct Asking {
     query: Query,
@@ -84,11 +84,11 @@ pub struct Asking {
     only: Only,
     lines: BTreeMap<Group, Line>,
     next: Next,
-    /// When rows fold, they move: it begins anew.
+    /// A rollup moves rows, so the scan restarts when this changes.
     folded_on: u32,
 }
 
-/// What it is limited to, in numbers.
+/// The query's filters, resolved to IDs.
 #[derive(Debug, Default)]
 struct Only {
     consumer: Option<TextId>,
@@ -96,7 +96,7 @@ struct Only {
     backend: Option<NameId>,
 }
 
-/// What is looked at next, after this place.
+/// The next phase of the scan, and the last row visited.
 #[derive(Clone, Copy, Debug)]
 enum Next {
     Names,
@@ -106,7 +106,7 @@ enum Next {
 }
 
 impl Rows {
-    /// The lines that answer a question, ordered by consumer, model, backend and time.
+    /// Runs a query. The result is ordered by consumer, model, backend and time.
     pub fn query(&self, query: &Query) -> Vec<Line> {
         let mut asking = Asking::new(query.clone());
         while !asking.look(self, usize::MAX) {}
@@ -121,7 +121,7 @@ impl Line {
 }
 
 impl Asking {
-    /// Nothing is looked at yet.
+    /// Starts a scan.
     pub fn new(query: Query) -> Self {
         let finest =
             [(GroupBy::Hour, Grain::Hour), (GroupBy::Day, Grain::Day), (GroupBy::Month, Grain::Month)];
@@ -136,7 +136,8 @@ impl Asking {
         }
     }
 
-    /// Looks at the next `most` rows of a table: always the same one, which may have grown. True once all are seen.
+    /// Scans up to `max` more rows. Every call must pass the same table, which may have grown. Returns true when the
+    /// scan is complete.
     pub fn look(&mut self, rows: &Rows, most: usize) -> bool {
         if !self.callers.read(&rows.names, most) {
             return false;
@@ -171,7 +172,7 @@ impl Asking {
         matches!(self.next, Next::Nothing)
     }
 
-    /// The answer, once all is seen.
+    /// The result, once the scan is complete.
     pub fn lines(self) -> Vec<Line> {
         let Self { callers, lines, .. } = self;
         let text = |id: Option<TextId>| id.map(|id| callers.text(id).to_owned());
@@ -191,7 +192,7 @@ impl Asking {
         lines
     }
 
-    /// None where it asks for a name that no row has.
+    /// `None` if a filter names a value that no row has.
     fn only(&self, rows: &Rows) -> Option<Only> {
         let Query { consumer, model, backend, .. } = &self.query;
         let number = |name: &Option<String>| match name {
@@ -208,7 +209,7 @@ impl Asking {
         })
     }
 
-    /// Adds the next `most` of a table to their lines. The last of them, unless there are no more.
+    /// Adds up to `max` more entries to their lines. Returns the last one visited, or `None` at the end of the table.
     fn sum<T>(
         &mut self,
         (table, after): (&BTreeMap<Place, T>, Option<Place>),
@@ -226,7 +227,7 @@ impl Asking {
         last.filter(|_| seen == most)
     }
 
-    /// The line that what stands at `place` goes to. None where it was not asked for.
+    /// The result line for a row. `None` if the query excludes the row.
     fn line(&mut self, place: &Place) -> Option<&mut Line> {
         let (first_hour, end_hour) = (place.term.first_hour, place.term.end_hour());
         let (since_hour, until_hour) = (self.query.since_hour, self.query.until_hour.unwrap_or(u32::MAX));

@@ -1,11 +1,11 @@
-//! The table as sections of a snapshot: names in the order of their numbers, then rows and changes by number.
+//! Writes and reads the row table as snapshot sections: names in ID order, then rows and corrections.
 
 use std::io::Write;
 
 use super::{Change, Place, Row, Rows};
 use crate::wire::snapshot::{Chunk, SnapshotError, Writer};
 
-/// Section numbers, for ever.
+/// Section numbers are part of the format and must never change.
 const NAMES: u8 = 20;
 const BOOKED: u8 = 21;
 const CHANGES: u8 = 22;
@@ -17,7 +17,7 @@ impl Rows {
         self.write_shifted(out, 0)
     }
 
-    /// The same for a second table in one snapshot, whose section numbers are higher by `shift`.
+    /// Writes a second table into the same snapshot, with its section numbers increased by `shift`.
     pub fn write_shifted<W: Write>(&self, out: &mut Writer<W>, shift: u8) -> Result<(), SnapshotError> {
         let Self { names, booked, changes, folded_on, is_archived: _ } = self;
         names.iter().try_for_each(|name| out.item(NAMES + shift, name))?;
@@ -26,12 +26,12 @@ impl Rows {
         out.item(FOLDED_ON + shift, folded_on)
     }
 
-    /// Reads a chunk of one of its sections.
+    /// Restores a chunk of one of the table's sections.
     pub(in crate::ledger) fn take(&mut self, chunk: &Chunk) -> Result<(), SnapshotError> {
         self.take_shifted(chunk, 0)
     }
 
-    /// Reads a chunk that [`Rows::write_shifted`] wrote.
+    /// Restores a chunk written by [`Rows::write_shifted`].
     pub fn take_shifted(&mut self, chunk: &Chunk, shift: u8) -> Result<(), SnapshotError> {
         match chunk.section.wrapping_sub(shift) {
             NAMES => chunk.items::<String>()?.iter().for_each(|name| self.names.restore(name)),

@@ -1,4 +1,4 @@
-//! What stretch of the calendar a row sums up: an hour of UTC, or the day, month or year that old hours were folded into.
+//! The time period that a row covers: a UTC hour, or a day, month or year after a rollup.
 
 use std::fmt;
 
@@ -8,33 +8,33 @@ use serde::{Deserialize, Serialize};
 
 const EPOCH: Date = date(1970, 1, 1);
 const DAY_HOURS: u32 = 24;
-/// The last of 9999-12-31. Later hours are taken for it.
+/// The last hour of 9999-12-31. Later hours are clamped to it.
 const LAST_HOUR: u32 = 2_932_897 * DAY_HOURS - 1;
 
-/// How long a stretch is, the finest first.
+/// The length of a period, finest first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Grain {
     /// An hour.
     Hour,
     /// A day.
     Day,
-    /// From the first of a month on.
+    /// A calendar month.
     Month,
-    /// From the first of January on.
+    /// A calendar year.
     Year,
 }
 
-/// A stretch of the calendar, UTC.
+/// A calendar period in UTC.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Term {
-    /// Its first hour, since 1970-01-01.
+    /// The first hour, counted from 1970-01-01.
     pub first_hour: u32,
-    /// How long it is.
+    /// The period's length.
     pub grain: Grain,
 }
 
 impl Term {
-    /// The one that an hour is in.
+    /// The period that contains `hour`.
     pub fn of(grain: Grain, hour: u32) -> Self {
         let hour = hour.min(LAST_HOUR);
         let first_hour = match grain {
@@ -46,13 +46,13 @@ impl Term {
         Self { first_hour, grain }
     }
 
-    /// The one of that length that it lies in; itself where it is longer already.
+    /// The enclosing period of granularity `grain`, or `self` if it is already at least that long.
     #[must_use]
     pub fn within(self, grain: Grain) -> Self {
         if grain <= self.grain { self } else { Self::of(grain, self.first_hour) }
     }
 
-    /// The first hour that is not in it any more.
+    /// The first hour after the period.
     pub fn end_hour(self) -> u32 {
         let first = self.first_hour.min(LAST_HOUR);
         match self.grain {
@@ -83,9 +83,9 @@ impl fmt::Display for Term {
     }
 }
 
-/// The day that an hour is in.
+/// The date that contains `hour`.
 fn calendar(hour: u32) -> Date {
-    EPOCH.checked_add(i64::from(hour / DAY_HOURS).days()).expect("no hour is later than the calendar's last")
+    EPOCH.checked_add(i64::from(hour / DAY_HOURS).days()).expect("hours are clamped to the year 9999")
 }
 
 fn first_hour_of(day: Date) -> u32 {

@@ -1,4 +1,4 @@
-//! What time does to a wallet: deadlines pass, windows end, leases lie idle, and the node leaves.
+//! Time-driven work of the reporter: deadlines, window ends, idle leases, and draining.
 
 use std::sync::Arc;
 
@@ -33,17 +33,17 @@ impl Reporter {
         let mut has_news = rolled || entry.has_scraps(now);
         let mut has_time = false;
         if is_owed {
-            entry.owed_at = None; // Until it is told again.
+            entry.owed_at = None; // Set again when the spend is reported.
             has_news = true;
         }
         if entry.prefetch_at().is_some_and(|at| at <= now) {
-            // A lease that nobody uses now needs no successor.
+            // An unused lease needs no successor.
             entry.next = if is_used { NextLease::Due } else { entry.next_later(now) };
             has_news |= is_used;
         }
         if is_idle && entry.may_lay_down() {
             entry.lay_down(&notes);
-            has_time = true; // Nobody waits for it: then it would have been recalled.
+            has_time = true; // Not urgent: if another node needed it, it would have been recalled.
         }
         if has_news {
             self.make_urgent(place);
@@ -53,7 +53,7 @@ impl Reporter {
         self.reschedule(place, now);
     }
 
-    /// No more holds, and everything back as they end.
+    /// Refuses new reservations, and returns the leases as the open ones end.
     pub(in crate::wallet) fn drain(&mut self, now: NodeTime) -> Vec<Woken> {
         self.notes.close();
         let woken = self.dismiss(now);

@@ -1,5 +1,5 @@
-//! What the reporter knows of one allotment: its leases, who waits, how fast it is spent. Decides what to ask for, and never speaks
-//! itself.
+//! The reporter's state for one allotment: its leases, waiters and spend rate. It decides what to request but sends
+//! nothing itself.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,71 +13,72 @@ use crate::wallet::allotment::Allotment;
 use crate::wallet::demand::{Demand, Sizing, first_want};
 use crate::wallet::notes::Notes;
 
-/// What a recalled holder keeps: what it will spend while the answer travels.
+/// After a recall, a node keeps what it expects to spend in this time, while its reply is in transit.
 const KEPT_AFTER_RECALL_MS: u64 = 50;
-/// For so long after a recall nothing is asked for stock, and what comes back from requests that end goes on to the ledger.
+/// For this long after a recall, the lease is not restocked, and amounts that requests release are returned to the
+/// ledger.
 const CALM_MS: u64 = 500;
-/// It is looked for so often.
+/// Interval between checks for such released amounts.
 const SCRAPS_MS: u64 = 50;
-/// Less than this part of the limit is next to nothing.
+/// Spend below the limit divided by this is negligible.
 const MINOR_SHARE: u64 = 10_000;
-/// The last part of a window in which the next one's lease is asked for.
+/// The next window's lease is requested in the last tenth of a window.
 const PREFETCH_SHARE: u64 = 10;
-/// Where the next one's lease was not to be had, it is asked for again after this part of what the window still lasts, so
-/// that a long one is not asked for all the time and a short one soon enough,
+/// A failed prefetch is retried after a quarter of the window's remaining time: rarely in a long window, and soon
+/// enough in a short one.
 const PREFETCH_AGAIN: u64 = 4;
-/// and not sooner than this.
+/// Min delay before a prefetch is retried.
 const PREFETCH_AGAIN_MS: u64 = 1_000;
-/// What lies idle and can't go back is looked at again when it did so for half as long again, at least and at most after
-/// this: there may be a million of them.
+/// An idle lease that cannot be returned is checked again after half its idle time, clamped to this range. The backoff
+/// matters because there may be a million such leases.
 const IDLE_AGAIN_MS: (u64, u64) = (CALM_MS, 60_000);
-/// A lease that nobody took from for so many horizons goes back: two minutes for what is seldom used. Until then whoever calls
-/// again finds it, and before others go short of it the ledger recalls it.
+/// A lease that is unused for this many horizons is returned, which is two minutes for a rarely used one. Until then it
+/// serves repeat callers, and the ledger recalls it if other nodes need it.
 const IDLE_HORIZONS: u64 = 12;
-/// One that nobody took from for so many needs no successor in the next window.
+/// A lease that is unused for this many horizons needs no successor in the next window.
 const UNUSED_HORIZONS: u64 = 2;
 
-/// What to ask for.
+/// The amounts to request from the ledger.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Question {
     pub(super) want: Amount,
     pub(super) need: Amount,
-    /// How large a request the need is for: refusals are remembered for this much and more.
+    /// The size of the request that `need` is for. A denial is cached for this size and larger ones.
     pub(super) amount: Amount,
 }
 
-/// Whether the lease for the next window was asked for.
+/// The prefetch state of the next window's lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum NextLease {
-    /// It was not, and is not before.
+    /// Not requested, and not due before this time.
     NotBefore(NodeTime),
     Due,
-    /// There, on its way, or there is none.
+    /// Received, requested, or not available.
     Settled,
 }
 
-/// See the file's purpose.
+/// The reporter's state for one allotment.
 #[derive(Debug)]
 pub(super) struct Entry {
     pub(super) allotment: Arc<Allotment>,
     pub(super) leases: Vec<TrackedLease>,
     pub(super) lent: Lent,
-    /// Tickets that lack something here, oldest first, and how much each needs of this allotment.
+    /// Waiting tickets, oldest first, with the amount that each needs from this allotment.
     pub(super) waiting: BTreeMap<u64, Amount>,
     backlog: Amount,
     demand: Demand,
     last_grant: Amount,
-    /// No more is asked for stock before: the last time there was none.
+    /// No restocking is requested before this time, because the last attempt got nothing.
     pub(super) quiet_until: NodeTime,
-    /// What is needed is not asked again before: others are being asked for it.
+    /// A need is not requested again before this time, because the ledger is recalling from other nodes.
     pub(super) ask_again_at: NodeTime,
-    /// What was lent without a lease is told again from then on: the ledger may have had no window for it.
+    /// When to report unleased spend again, in case the ledger had no window for it.
     pub(super) owed_at: Option<NodeTime>,
-    /// When the ledger was last told of something spent.
+    /// When spend was last reported.
     pub(super) told_at: Option<NodeTime>,
-    /// When the ledger last answered what was needed.
+    /// When the ledger last responded to a need.
     pub(super) answered_at: NodeTime,
-    /// Others are short of what this allotment has.
+    /// Until this time, other nodes are short of this bucket.
     recalled_until: NodeTime,
     used_at: NodeTime,
     taken_before: Amount,
@@ -86,7 +87,7 @@ pub(super) struct Entry {
     pub(super) in_urgent: bool,
     pub(super) in_reports: bool,
     pub(super) in_minor: bool,
-    /// The last draft of a batch that it was in: it speaks once in each.
+    /// The last batch draft that included this entry. It appears at most once per draft.
     pub(super) spoke_in: u64,
 }
 
@@ -120,19 +121,19 @@ impl Entry {
 
     pub(super) fn current(&self) -> &TrackedLease {
         let current = self.leases.iter().find(|tracked| tracked.role == Role::Current);
-        current.expect("an allotment has one current balance at any time")
+        current.expect("an allotment always has a current balance")
     }
 
     pub(super) fn current_mut(&mut self) -> &mut TrackedLease {
         let current = self.leases.iter_mut().find(|tracked| tracked.role == Role::Current);
-        current.expect("an allotment has one current balance at any time")
+        current.expect("an allotment always has a current balance")
     }
 
     pub(super) fn find(&self, id: LeaseId) -> Option<usize> {
         self.leases.iter().position(|tracked| tracked.id() == Some(id))
     }
 
-    /// Puts `tracked` in the place of the one that was [retired](Self::retire_current).
+    /// Makes `tracked` the current lease, after the previous one was [retired](Self::retire_current).
     pub(super) fn make_current(&mut self, mut tracked: TrackedLease) {
         tracked.role = Role::Current;
         self.allotment.current.store(Arc::clone(&tracked.leased));
@@ -142,13 +143,14 @@ impl Entry {
         self.leases.push(tracked);
         self.leases.retain(|tracked| tracked.role != Role::Ended || tracked.id().is_some());
         self.next = NextLease::NotBefore(NodeTime(0));
-        // Scarcity was the other lease's.
+        // The backoff applied to the previous lease.
         (self.quiet_until, self.recalled_until) = (NodeTime(0), NodeTime(0));
         self.adjust_allowances();
     }
 
-    /// Holds still settle into the balance that was current. Nothing more is lent of it: what its successor may lend is known only
-    /// then. What is left of its lease is taken out before it is next spoken of.
+    /// Retires the current balance. Open reservations still settle into it. Its allowance is withdrawn first, because
+    /// the successor's allowance depends on how much was used. The rest of its lease is withdrawn before the next
+    /// report.
     pub(super) fn retire_current(&mut self) {
         let old = self.current_mut();
         old.role = Role::Ended;
@@ -158,12 +160,14 @@ impl Entry {
         }
     }
 
-    /// What may be lent in a window in all that balances before did not lend. One without a lease may turn out to be of any window.
+    /// The part of a window's allowance that earlier balances have not used. A balance without a lease may belong to
+    /// any window.
     fn may_lend(&self, window: Option<Span>) -> Amount {
         self.allotment.terms().allowance().saturating_sub(self.lent.within(window))
     }
 
-    /// The balances that are or will be spent from lend what they may, no less and, as far as it is not in use, no more.
+    /// Sets the allowance of the current and next balances to what remains. Amounts that are in use cannot be
+    /// withdrawn.
     pub(super) fn adjust_allowances(&self) {
         for tracked in self.leases.iter().filter(|tracked| tracked.role != Role::Ended) {
             let (may, lends) = (self.may_lend(tracked.window), tracked.lends());
@@ -176,7 +180,7 @@ impl Entry {
         }
     }
 
-    /// Goes over to the next window's lease once that window has begun. Whether it did.
+    /// Switches to the next window's lease once that window has begun. Returns whether it switched.
     pub(super) fn roll(&mut self, now: NodeTime) -> bool {
         let current_is_over = now >= self.current().leased.balance.until();
         let next = self
@@ -196,15 +200,15 @@ impl Entry {
         }
     }
 
-    /// Puts a balance without a lease in the place of the current one.
+    /// Replaces the current balance with one that has no lease.
     pub(super) fn lay_down(&mut self, notes: &Arc<Notes>) {
         self.retire_current();
         for tracked in self.leases.iter_mut().filter(|tracked| tracked.role == Role::Next) {
-            tracked.role = Role::Ended; // An allotment without a lease keeps none for later: what it owes would have no place.
+            tracked.role = Role::Ended; // Unleased spend could not be assigned to a prefetched lease.
         }
         let fresh = self.allotment.fresh(0, notes);
         self.make_current(TrackedLease::new(fresh, Role::Current));
-        self.allotment.forget_denials(); // Of a change of it, only a lease is told.
+        self.allotment.forget_denials(); // Without a lease, no notification would clear them.
     }
 
     pub(super) fn join_queue(&mut self, ticket: u64, amount: Amount) {
@@ -213,8 +217,8 @@ impl Entry {
         }
     }
 
-    /// Of what came, new requests leave this much to the first one that waits: else they could take it, time and again,
-    /// before it gets there.
+    /// Sets aside part of a grant for the first waiter. Otherwise new requests could take it every time and starve the
+    /// waiter.
     fn keep_for_first(&self, more: Amount) {
         let first = self.waiting.first_key_value().map_or(0, |(_, amount)| *amount);
         let balance = &self.current().leased.balance;
@@ -232,12 +236,12 @@ impl Entry {
         }
     }
 
-    /// What is spent from here on is noticed again.
+    /// Clears the dirty flags, so that later spend is noticed again.
     pub(super) fn notice_again(&self) {
         self.leases.iter().for_each(|tracked| tracked.leased.balance.look());
     }
 
-    /// Notes what was taken since the last look.
+    /// Updates the demand estimate with what was taken since the last call.
     pub(super) fn look(&mut self, now: NodeTime) {
         self.notice_again();
         let taken = self.current().taken();
@@ -248,14 +252,15 @@ impl Entry {
         self.demand.sample(taken, now);
     }
 
-    /// Notes how much came.
+    /// Records a grant of `more`.
     pub(super) fn granted(&mut self, more: Amount) {
         self.keep_for_first(more);
-        // Where nothing came, the next report asks again: being told of every request that there is little does not help.
+        // After an empty grant, the next report asks again. A low-balance notification for every request would not
+        // help.
         if more > 0 {
             self.last_grant = more;
             self.current().leased.balance.watch(more / 2);
-            self.recalled_until = NodeTime(0); // It was granted after the recall, for somebody who waits.
+            self.recalled_until = NodeTime(0); // This grant came after the recall, for a waiter.
         }
     }
 
@@ -269,16 +274,16 @@ impl Entry {
         }
     }
 
-    /// What to ask the ledger for in the current window. None when there is enough, or nothing to be had.
+    /// The request to send for the current window. `None` if the balance is sufficient or nothing is available.
     pub(super) fn question(&self, now: NodeTime, round_trip_ms: u64) -> Option<Question> {
         let terms = self.allotment.terms();
         if terms.allowance() == MOST_AMOUNT {
-            return None; // A shadow only counts.
+            return None; // A shadow budget needs no grants.
         }
         let tracked = self.current();
         let sizing = self.sizing(round_trip_ms);
         let first = tracked.id().is_none();
-        // What lies on a lease whose window has ended helps nobody.
+        // The balance of a lease whose window has ended is unusable.
         let avail = if now < tracked.leased.balance.until() { sizing.avail } else { 0 };
         let head = self.waiting.first_key_value().map_or(0, |(_, amount)| *amount);
         let need = head.saturating_sub(avail);
@@ -300,19 +305,19 @@ impl Entry {
         (is_low && want > 0 && self.is_used(now, round_trip_ms)).then_some(Question { want, need: 0, amount })
     }
 
-    /// What to ask for in the next window.
+    /// The amount to request for the next window.
     pub(super) fn want_next(&self, round_trip_ms: u64) -> Amount {
         let sizing = Sizing { avail: 0, backlog: 0, ..self.sizing(round_trip_ms) };
         self.demand.want(sizing).max(sizing.typical)
     }
 
-    /// Whether the ledger must hear of this allotment although it has no lease: something was spent without one.
+    /// Whether something was spent without a lease, which the ledger must be told about.
     pub(super) fn owes_without_lease(&self) -> bool {
         let tracked = self.current();
         tracked.id().is_none() && (tracked.leased.balance.overrun() > 0 || tracked.taken() > 0)
     }
 
-    /// Takes out what recalled leases do not need now, and stocks nothing up for a while.
+    /// Withdraws what recalled leases do not need now, and pauses restocking.
     pub(super) fn give_back_recalled(&mut self, now: NodeTime) {
         if self.current().recalled {
             (self.quiet_until, self.recalled_until) = (now.plus(CALM_MS), now.plus(CALM_MS));
@@ -325,13 +330,13 @@ impl Entry {
         self.leases.iter_mut().filter(of_next).for_each(|tracked| tracked.role = Role::Ended);
     }
 
-    /// Whether something is there that others are short of.
+    /// Whether the lease has a surplus that other nodes need.
     pub(super) fn has_scraps(&self, now: NodeTime) -> bool {
         now < self.recalled_until && self.current().leased.balance.lease.avail() > self.keeps()
     }
 
-    /// What serves somebody here soon. A scrap that is too small for the next request serves nobody before more comes to it,
-    /// and may do so elsewhere.
+    /// The amount to keep after a recall. A balance that is too small for the next request is useless here but may help
+    /// another node, so none of it is kept.
     fn keeps(&self) -> Amount {
         let balance = &self.current().leased.balance;
         let next = self.waiting.first_key_value().map_or(balance.typical(), |(_, amount)| *amount);
@@ -346,17 +351,18 @@ impl Entry {
         count.saturating_mul(self.demand.horizon_ms(self.sizing(round_trip_ms)))
     }
 
-    /// Whether somebody took from it lately.
+    /// Whether the allotment was used recently.
     pub(super) fn is_used(&self, now: NodeTime, round_trip_ms: u64) -> bool {
         now.since(self.used_at) < self.horizons_ms(UNUSED_HORIZONS, round_trip_ms) || !self.waiting.is_empty()
     }
 
-    /// Whether nobody took from it for so long that it goes back.
+    /// Whether the allotment has been unused for long enough to return its lease.
     pub(super) fn is_idle(&self, now: NodeTime, round_trip_ms: u64) -> bool {
         now.since(self.used_at) >= self.horizons_ms(IDLE_HORIZONS, round_trip_ms) && self.waiting.is_empty()
     }
 
-    /// Whether its lease may go back whole: nobody waits or holds, and nothing is lent that later income should make whole.
+    /// Whether the whole lease can be returned: nothing is waiting or reserved, and no allowance spend is still
+    /// uncovered.
     pub(super) fn may_lay_down(&self) -> bool {
         let tracked = self.current();
         let balance = &tracked.leased.balance;
@@ -365,7 +371,7 @@ impl Entry {
         tracked.id().is_some() && self.waiting.is_empty() && is_free && !tracked.has_uncovered_loan()
     }
 
-    /// Whether what the ledger has not heard can wait: it heard something lately, and this is next to nothing of the limit.
+    /// Whether the unreported spend can wait, because it is negligible and spend was reported recently.
     pub(super) fn owes_little(&self, now: NodeTime, minor_ms: u64) -> bool {
         let tracked = self.current();
         let (totals, told) = (tracked.totals(), tracked.told);
@@ -377,7 +383,7 @@ impl Entry {
             && tracked.leased.balance.is_open_at(now)
     }
 
-    /// Whether nothing is left that the ledger should hear.
+    /// Whether the entry has no lease, no waiter and nothing to report.
     pub(super) fn is_blank(&self) -> bool {
         self.waiting.is_empty()
             && self.leases.len() == 1
@@ -385,12 +391,12 @@ impl Entry {
             && !self.owes_without_lease()
     }
 
-    /// Whether a new allotment would be no other.
+    /// Whether the entry is equivalent to a new one.
     pub(super) fn is_forgettable(&self) -> bool {
         self.is_blank() && self.lent.is_empty()
     }
 
-    /// When to ask for the next window's lease. None if there is nothing to ask.
+    /// When to request the next window's lease, if at all.
     pub(super) fn prefetch_at(&self) -> Option<NodeTime> {
         let NextLease::NotBefore(not_before) = self.next else { return None };
         let window = self.current().window?;
@@ -400,13 +406,13 @@ impl Entry {
         (window.end != crate::time::Timestamp::NEVER && at < until).then_some(at)
     }
 
-    /// The next window's lease is not to be had, or not needed, now: it is looked for again.
+    /// Postpones the prefetch, because the next window's lease is not available or not needed now.
     pub(super) fn next_later(&self, now: NodeTime) -> NextLease {
         let left_ms = self.current().leased.balance.until().since(now);
         NextLease::NotBefore(now.plus((left_ms / PREFETCH_AGAIN).max(PREFETCH_AGAIN_MS)))
     }
 
-    /// When something about it will be due, if nothing happens before.
+    /// The time of the entry's next timer event.
     pub(super) fn due_at(&self, now: NodeTime, round_trip_ms: u64) -> Option<NodeTime> {
         let tracked = self.current();
         let next = self

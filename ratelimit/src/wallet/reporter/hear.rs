@@ -1,4 +1,4 @@
-//! What the ledger says. Grants are installed by their totals, so that an answer that is handled twice changes nothing.
+//! Applies the ledger's responses and notifications. Grants carry totals, so handling a response twice has no effect.
 
 use std::sync::Arc;
 
@@ -16,10 +16,10 @@ use crate::wallet::allotment::HELD_MS;
 use crate::wallet::denial::{Denied, Sought};
 use crate::wallet::notes::Notes;
 
-/// While others are asked to give back, the ledger is asked again after two round trips, or this.
+/// During a recall, the request is retried after two round trips or this time, whichever is longer.
 const ASK_AGAIN_MS: u64 = 20;
 
-/// When an answer was made, on both clocks.
+/// Relates the cluster time of a response to this node's clock.
 #[derive(Clone, Copy)]
 struct Clocks {
     at: Timestamp,
@@ -28,12 +28,12 @@ struct Clocks {
 }
 
 impl Clocks {
-    /// Before this, cluster time has not reached `moment`: it can't be later than if the batch was applied when it was sent.
+    /// The earliest node time at which cluster time can reach `moment`: if the batch was applied when it was sent.
     fn not_before(self, moment: Timestamp) -> NodeTime {
         self.sent_at.plus(moment.since(self.at))
     }
 
-    /// From here on cluster time has reached `moment`: it can't be earlier than if the batch was applied just now.
+    /// The latest node time at which cluster time can reach `moment`: if the batch was applied just now.
     fn surely_at(self, moment: Timestamp) -> NodeTime {
         self.now.plus(moment.since(self.at))
     }
@@ -51,12 +51,12 @@ impl Reporter {
             BatchVerdict::Applied => self.applied(&flight, answer, now, &mut woken),
             BatchVerdict::TooLarge => self.take_back(flight, now),
             BatchVerdict::OutOfSequence { expected } if expected < flight.batch.sequence => {
-                // The ledger has not seen what came before: the same under the number that it waits for.
+                // The ledger is missing earlier batches. Resend this one under the number that it expects.
                 self.sequence = expected;
                 let batch = crate::ledger::command::Batch { sequence: expected, ..flight.batch };
                 self.flight = Some(Flight { batch, again_at: now, ..flight });
             }
-            // Somebody else has spoken for this session, or nobody may any more.
+            // Another process has used this session, or the session is closed.
             BatchVerdict::OutOfSequence { .. } | BatchVerdict::NoSession => {
                 self.lose(flight, now, &mut woken);
             }
@@ -65,13 +65,14 @@ impl Reporter {
     }
 
     fn applied(&mut self, flight: &Flight, answer: &Answer, now: NodeTime, woken: &mut Vec<Woken>) {
-        // However long a machine slept meanwhile, a lost answer is asked for again before leases end.
+        // Cap the sample, so that even after a long suspend a lost response is retried before the leases expire.
         let most_ms = (self.settings.validity_ms / BEATS / say::PATIENCE).max(1);
         let seen_ms = now.since(flight.sent_at).clamp(1, most_ms);
         if flight.copies == 1 {
             self.round_trip_ms = (3 * self.round_trip_ms + seen_ms).div_ceil(4);
         } else if !fault::planted(Fault::SequenceUnchecked) {
-            // Nobody knows which copy was answered (Karn): patience doubles until one is enough. That fault shows only in copies.
+            // It is unknown which copy got the response (Karn's algorithm), so the timeout doubles until one copy is
+            // enough. The planted fault skips this, because it only shows when batches are resent.
             self.round_trip_ms = seen_ms.min(2 * self.round_trip_ms);
         }
         if fault::planted(Fault::RowsSentTwice) && flight.copies > 1 {
@@ -109,17 +110,17 @@ impl Reporter {
                 let now = clocks.now;
                 match state.verdict {
                     Verdict::Granted => {}
-                    // A change was told since: this is how it was before.
+                    // A later notification has made this denial stale.
                     Verdict::Held | Verdict::Exhausted { .. } | Verdict::TooLarge { .. } if is_doubtful => {}
                     Verdict::Wait => {
                         entry.ask_again_at = now.plus(ASK_AGAIN_MS.max(2 * round_trip_ms));
                     }
                     Verdict::Held => entry.deny(about, Denied::Held, now.plus(HELD_MS), now),
-                    // The window has ended there already: ask for the current one.
+                    // The window has already ended at the ledger, so request the current one.
                     Verdict::Exhausted { until } if until <= clocks.at => entry.end_window(state.lease, now),
                     Verdict::Exhausted { until } => {
                         let until = clocks.surely_at(until);
-                        // Believed until a change would have been told twice, or once the heartbeat is due.
+                        // Cache the denial until it ends, but at most for one heartbeat interval.
                         let forget_at = until.min(now.plus(validity_ms / BEATS));
                         entry.deny(about, Denied::Exhausted { until }, forget_at, now);
                     }
@@ -159,7 +160,7 @@ impl Reporter {
         }
     }
 
-    /// The batch was too large: everything it was about is said again, in smaller ones.
+    /// Requeues the contents of a batch that was too large, to be sent in smaller batches.
     fn take_back(&mut self, flight: Flight, now: NodeTime) {
         self.most_items = (self.most_items / 2).max(1);
         self.rejoin_rows(flight.batch.rows);
@@ -180,10 +181,10 @@ impl Reporter {
         }
     }
 
-    /// The session is gone, and all leases with it: what they held was counted as spent when it was closed.
+    /// Handles a lost session. The ledger counted its leases as spent when it closed the session.
     fn lose(&mut self, flight: Flight, now: NodeTime, woken: &mut Vec<Woken>) {
-        // A batch that was sent once and refused was not applied. Of one that was sent again nobody knows: its rows are not
-        // told twice.
+        // A batch that was sent once and refused was not applied. A resent batch may have been, so its rows are dropped
+        // to avoid counting them twice.
         if flight.copies == 1 {
             self.rejoin_rows(flight.batch.rows);
         } else {
@@ -250,8 +251,9 @@ impl Entry {
         }
     }
 
-    /// Whether there is more to tell than what will be noted as spent: what was lent before the lease came, or a lease that
-    /// ended while the batch was away. One that requests still hold is heard of when they end.
+    /// Whether there is something to report that no dirty flag will signal: allowance spend from before the lease
+    /// arrived, or a lease that ended while the batch was in flight. A lease with open reservations is reported when
+    /// they end.
     fn has_more_to_tell(&self, about: About) -> bool {
         let current = self.current();
         let is_left = |tracked: &TrackedLease| {
@@ -267,20 +269,20 @@ impl Entry {
             (Some(known), _) => known,
             (None, Asked::Current) => self.begin(lease, window),
             (None, Asked::Next) => self.prepare(lease, window),
-            (None, Asked::Lease(_)) => return, // Dropped in the meantime.
+            (None, Asked::Lease(_)) => return, // The lease was dropped in the meantime.
         };
         let tracked = &mut self.leases[place];
         tracked.window = Some(window);
         let more = tracked.install(granted, covered);
         let balance = &tracked.leased.balance;
-        // Nobody waits for what a shadow has left.
+        // No request waits for a shadow budget, so it is never scarce.
         balance.set_scarce(scarce && self.allotment.terms().allowance() != MOST_AMOUNT);
         let mut until =
             if window.end == Timestamp::NEVER { NodeTime(u64::MAX) } else { clocks.not_before(window.end) };
         match (about.target, tracked.role) {
             (Asked::Next, Role::Next) => balance.open_between(clocks.surely_at(window.start), until),
             (Asked::Current, Role::Current) => {
-                // It is the current one, the ledger says, whatever this node thought.
+                // The ledger says that this window is current, whatever this node's clock says.
                 if until <= clocks.now && window.end != Timestamp::NEVER {
                     until = clocks.surely_at(window.end);
                 }
@@ -295,14 +297,14 @@ impl Entry {
         }
     }
 
-    /// The first lease of this window: in the balance that waits for one, or in a new one beside the ended window's.
+    /// Installs a window's first lease: into the current balance if that has no lease, or else into a new one.
     fn begin(&mut self, lease: LeaseId, window: Span) -> usize {
         for tracked in self
             .leases
             .iter_mut()
             .filter(|tracked| tracked.role == Role::Next && tracked.window == Some(window))
         {
-            tracked.role = Role::Ended; // What was fetched for later, and later is now.
+            tracked.role = Role::Ended; // The new lease replaces the one prefetched for this window.
         }
         if self.current().id().is_some() {
             let notes = Arc::clone(&self.current().leased.notes);
@@ -311,14 +313,14 @@ impl Entry {
             self.allotment.forget_denials();
         }
         self.current().leased.id.set(lease).expect("the current balance had no lease");
-        self.find(lease).expect("it was just named")
+        self.find(lease).expect("the lease ID was just set")
     }
 
     fn prepare(&mut self, lease: LeaseId, window: Span) -> usize {
         let notes = Arc::clone(&self.current().leased.notes);
         let fresh = self.allotment.fresh(0, &notes);
         fresh.id.set(lease).expect("a fresh balance has no lease");
-        // An allotment that gave its lease back while this was asked does not need it either, nor one that is in that window.
+        // The lease is not needed if the allotment has since returned its lease or is already in that window.
         let current = self.current();
         let is_wanted = current.id().is_some() && current.window != Some(window);
         self.leases.push(TrackedLease::new(fresh, if is_wanted { Role::Next } else { Role::Ended }));
@@ -331,7 +333,7 @@ impl Entry {
         if more > 0 {
             self.allotment.granted(question.need, now);
         } else if question.want > 0 {
-            // There is no stock to be had just now.
+            // Nothing is available for restocking now.
             self.quiet_until = now.plus(HELD_MS);
         }
     }
@@ -342,7 +344,7 @@ impl Entry {
         }
     }
 
-    /// A refusal is about one window: nothing is denied by it once that has ended.
+    /// Caches a denial, at most until the end of the window that it applies to.
     fn deny(&mut self, about: About, what: Denied, forget_at: NodeTime, now: NodeTime) {
         let ends = self.current().window.map(|_| self.current().leased.balance.until());
         let forget_at = ends.map_or(forget_at, |ends| forget_at.min(ends));
@@ -357,7 +359,7 @@ impl Entry {
         let Some(tracked) = self.find(id) else { return };
         if self.leases[tracked].role == Role::Current {
             self.leases[tracked].leased.balance.lease.withdraw(Amount::MAX);
-            self.lay_down(notes); // What was not lent of its allowance goes on.
+            self.lay_down(notes); // The unused allowance carries over.
         } else {
             self.leases[tracked].leased.balance.empty();
         }
@@ -369,7 +371,7 @@ impl Entry {
             (Asked::Next, Rejected::UnknownBudget) => self.next = NextLease::Settled,
             (Asked::Next, _) => self.next = self.next_later(now),
             (Asked::Lease(_), _) => self.drop_lease(about.target, notes),
-            // A budget that was deleted: nobody is left to be told what was spent without a lease.
+            // The budget was deleted, so its unleased spend can no longer be reported.
             (Asked::Current, Rejected::UnknownBudget) => {
                 self.not_kept(now.plus(HELD_MS), now);
                 if self.current().id().is_none() {
@@ -384,7 +386,7 @@ impl Entry {
         self.allotment.deny(Sought { amount: 0, need: 0 }, Denied::NotKept, forget_at, now);
     }
 
-    /// Nothing is leased any more. Open holds settle into the old balances, unheard.
+    /// Drops all leases. Open reservations settle into the old balances, which are never reported.
     pub(super) fn lose_all(&mut self, notes: &Arc<Notes>) {
         if self.current().id().is_some() {
             self.lay_down(notes);

@@ -1,17 +1,17 @@
-//! What an allotment has lent in each window. A bounded budget's allowance is there once a window, in however many balances that
-//! window is spent: an allotment goes back to one that it had left when cluster time turns out to stand still.
+//! Tracks how much of a bounded budget's allowance was used in each window. The allowance applies once per window,
+//! across all balances: an allotment can return to a window that it had left if cluster time turns out to have stalled.
 
 use crate::time::{Span, Timestamp};
 use crate::unit::Amount;
 
-/// What balances that are not the current one any more have lent, by window. Two or three at most.
+/// The allowance used by retired balances, by window. Holds two or three windows at most.
 #[derive(Debug, Default)]
 pub(super) struct Lent {
     windows: Vec<(Span, Amount)>,
 }
 
 impl Lent {
-    /// A balance that belonged to `window` lends no more than it did.
+    /// Adds the allowance used by a retired balance of `window`.
     pub(super) fn add(&mut self, window: Span, amount: Amount) {
         if amount == 0 {
             return;
@@ -22,18 +22,19 @@ impl Lent {
         }
     }
 
-    /// Lent in `window`; without one, in any that a lease could still be of.
+    /// The allowance used in `window`. For `None`, the maximum over all windows that a lease could still belong to.
     pub(super) fn within(&self, window: Option<Span>) -> Amount {
         let counts = |known: Span| window.is_none_or(|window| window == known);
         self.windows.iter().filter(|(known, _)| counts(*known)).map(|(_, lent)| *lent).max().unwrap_or(0)
     }
 
-    /// Cluster time has come to `at`: no new lease is of a window that ended before. One that is `current` is still lent in.
+    /// Drops windows that ended before cluster time `at`, because no new lease can belong to them. Keeps `current`,
+    /// which is still in use.
     pub(super) fn forget_before(&mut self, at: Timestamp, current: Option<Span>) {
         self.windows.retain(|(window, _)| at < window.end || Some(*window) == current);
     }
 
-    /// Whether there is nothing to remember.
+    /// Whether no window is tracked.
     pub(super) fn is_empty(&self) -> bool {
         self.windows.is_empty()
     }

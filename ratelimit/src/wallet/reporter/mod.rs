@@ -1,4 +1,5 @@
-//! The part of the wallet that talks to the ledger. One owner, one batch in flight; no request with a lease comes here.
+//! The part of the wallet that talks to the ledger. It has one owner and at most one batch in flight. A request that
+//! its lease covers never reaches this code.
 
 mod age;
 mod entry;
@@ -23,43 +24,43 @@ use say::Flight;
 use wait::Waiter;
 pub use wait::{Asked, Ticket, Woken};
 
-/// How many allotments are looked at for one to drop whenever one is added to a wallet that fills up.
+/// Entries checked for eviction each time an allotment is added to a wallet that is at least half full.
 const SWEEP: usize = 64;
-/// Before the first answer a round trip is taken to last this long.
+/// The round-trip time assumed before the first response.
 const FIRST_ROUND_TRIP_MS: u64 = 50;
 
-/// See the file's purpose.
+/// Builds batches for the ledger and applies its responses.
 #[derive(Debug)]
 pub(super) struct Reporter {
     session: SessionId,
     settings: Settings,
     notes: Arc<Notes>,
-    /// Places in `entries`, by name.
+    /// Indexes into `entries`, by bucket name.
     names: BTreeMap<BucketName, u32>,
     entries: Vec<Option<Entry>>,
     unused: Vec<u32>,
     swept: usize,
-    /// Allotments that something waits for.
+    /// Allotments to include in the next batch without delay.
     urgent: VecDeque<u32>,
-    /// Allotments whose spending is told with the next report.
+    /// Allotments to include in the next regular report.
     reports: VecDeque<u32>,
-    /// Allotments that spent too little to be told of yet, each once, and when they are looked through again.
+    /// Allotments whose spend is too small to report yet, each listed once. They are checked again at `minor_at`.
     minor: Vec<u32>,
     minor_at: NodeTime,
-    /// Whose idle leases the next report gives back.
+    /// Allotments whose idle leases the next report returns.
     laid_down: BTreeSet<u32>,
     report_at: NodeTime,
     report_soon_at: NodeTime,
     heartbeat_at: NodeTime,
-    /// When rows were last told of.
+    /// When rows were last collected.
     rows_at: NodeTime,
-    /// Rows that the next report takes along.
+    /// Rows for the next report.
     rows: BTreeMap<RowKey, Row>,
     sequence: u64,
-    /// Batches that were begun, also those that had nothing to say.
+    /// The number of batch drafts, including empty ones.
     drafts: u64,
     flight: Option<Flight>,
-    /// Leases that a change was told of since the batch in flight was made: at most one hint for each refusal.
+    /// Leases with a `Changed` notification since the in-flight batch was built. Each denial causes at most one.
     changed: BTreeSet<LeaseId>,
     most_items: usize,
     round_trip_ms: u64,
@@ -69,30 +70,30 @@ pub(super) struct Reporter {
     deadlines: BTreeSet<(NodeTime, u64)>,
     next_ticket: u64,
     timers: BTreeSet<(NodeTime, u32)>,
-    /// Places in `entries`, by lease.
+    /// Indexes into `entries`, by lease.
     leases: BTreeMap<LeaseId, u32>,
     rejected: u64,
     unsure_rows: u64,
 }
 
-/// Figures for metrics and checkers.
+/// Wallet statistics for metrics and invariant checks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Stats {
-    /// Buckets that are known.
+    /// The number of allotments.
     pub allotments: usize,
-    /// Leases, those among them that end.
+    /// The number of leases, including those that are closing.
     pub leases: usize,
-    /// Free to be taken from all leases.
+    /// The total available in all leases.
     pub avail: u64,
-    /// Held of all leases.
+    /// The total reserved from all leases.
     pub held: u64,
-    /// Requests that wait.
+    /// The number of waiting requests.
     pub waiting: usize,
-    /// A batch's way to the ledger and back, as an average.
+    /// The average round-trip time to the ledger.
     pub round_trip_ms: u64,
-    /// Items that the ledger did not take, since the wallet began. More than a few are a fault of ours.
+    /// Items that the ledger has rejected since the wallet was created. More than a few indicate a bug.
     pub rejected: u64,
-    /// Rows that were left out because nobody knows whether a session that is gone had them.
+    /// Rows that were dropped because a lost session may already have reported them.
     pub unsure_rows: u64,
 }
 
@@ -134,10 +135,10 @@ impl Reporter {
         }
     }
 
-    /// The allotment of that name, under these terms from now on.
+    /// Returns the named allotment, creating it or updating its terms as needed.
     pub(super) fn allotment(&mut self, name: &BucketName, terms: &Terms) -> Result<Arc<Allotment>, Full> {
         if let Some(place) = self.names.get(name).copied() {
-            let entry = self.entry(place).expect("names point at entries");
+            let entry = self.entry(place).expect("every name indexes an entry");
             if entry.allotment.terms() != *terms {
                 change_terms(entry, terms);
             }
@@ -151,7 +152,7 @@ impl Reporter {
         }
         let place = self.unused.pop().unwrap_or_else(|| {
             self.entries.push(None);
-            u32::try_from(self.entries.len() - 1).expect("a wallet has fewer allotments than that")
+            u32::try_from(self.entries.len() - 1).expect("the allotment limit fits in a u32")
         });
         let allotment = Allotment::new(name.clone(), terms.clone(), place, &self.notes);
         self.names.insert(name.clone(), place);
@@ -163,12 +164,12 @@ impl Reporter {
         self.entries.get_mut(place as usize)?.as_mut()
     }
 
-    /// Drops allotments that nobody keeps and that have no lease, some at a time.
+    /// Evicts unreferenced allotments that have no lease, a few per call.
     pub(super) fn sweep(&mut self) {
         for _ in 0..SWEEP.min(self.entries.len()) {
             self.swept = (self.swept + 1) % self.entries.len();
             let Some(entry) = &self.entries[self.swept] else { continue };
-            // What is on its way may be about it, and would come to whoever has its place then.
+            // The in-flight batch may refer to this index, and its response would go to whichever allotment reuses it.
             let in_flight = self.flight.is_some() && entry.spoke_in == self.drafts;
             if entry.is_forgettable() && !in_flight && Arc::strong_count(&entry.allotment) == 1 {
                 let place = entry.allotment.place;
@@ -194,7 +195,7 @@ impl Reporter {
         }
     }
 
-    /// Says what is due next for this allotment.
+    /// Sets the allotment's timer to its next event.
     fn reschedule(&mut self, place: u32, now: NodeTime) {
         let round_trip_ms = self.round_trip_ms;
         if let Some(entry) = self.entry(place) {
@@ -239,7 +240,7 @@ impl Reporter {
     }
 }
 
-/// An allowance that grew is there at once; one that shrank is taken away as far as it is not in use.
+/// A larger allowance applies immediately. A smaller one applies to the part that is not in use.
 fn change_terms(entry: &mut Entry, terms: &Terms) {
     entry.allotment.set_terms(terms);
     entry.allotment.forget_denials();
@@ -248,10 +249,10 @@ fn change_terms(entry: &mut Entry, terms: &Terms) {
 
 #[cfg(test)]
 impl Reporter {
-    /// What is held of each lease. Panics where a lease's parts do not add up (I2).
+    /// The amount held in each lease. Panics if a lease's counters violate invariant 2.
     pub(super) fn held(&self) -> BTreeMap<LeaseId, crate::unit::Amount> {
         let leases = self.entries.iter().flatten().flat_map(|entry| &entry.leases);
-        let held = |tracked: &tracked::TrackedLease| tracked.leased.balance.lease.parts().held().expect("I2");
+        let held = |tracked: &tracked::TrackedLease| tracked.leased.balance.lease.parts().held().expect("invariant 2");
         leases.filter_map(|tracked| Some((tracked.id()?, held(tracked)))).collect()
     }
 }

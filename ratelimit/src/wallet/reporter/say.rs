@@ -1,5 +1,5 @@
-//! What the ledger is told: only allotments with something to say, one batch in flight, the same batch again while its answer is
-//! missing.
+//! Builds batches from the allotments that have changed. One batch is in flight at a time, and it is resent until it
+//! gets a response.
 
 use std::mem;
 
@@ -12,33 +12,33 @@ use crate::time::NodeTime;
 use crate::unit::Amount;
 use crate::wallet::Heartbeats;
 
-/// Items after which a batch is full; the last allotment may add a few more. Half of what the ledger takes.
+/// A batch is full at this many items, although the last allotment may add a few more. Half of the ledger's limit.
 pub(super) const MOST_ITEMS: usize = limits::MOST_ITEMS / 2;
-/// Rows of one batch.
+/// Max rows per batch.
 const MOST_ROWS: usize = limits::MOST_BATCH_ROWS;
-/// What was lent without a lease is told again after this long, if no lease came of it.
+/// Unleased spend is reported again after this long if no lease was granted.
 const OWED_AGAIN_MS: u64 = 1_000;
-/// A heartbeat is sent so often in the time that leases are valid: two may get lost.
+/// Heartbeats per validity period, so that two may be lost.
 pub(super) const BEATS: u64 = 3;
 
-/// What is next to nothing is looked at so often before it is told.
+/// How many times negligible spend is checked within `report_minor_ms`.
 const MINOR_LOOKS: u64 = 6;
 
-/// A batch is sent again after so many usual round trips.
+/// A batch is resent after this many average round trips.
 pub(super) const PATIENCE: u64 = 4;
 
-/// A batch on its way.
+/// A batch that is waiting for its response.
 #[derive(Debug)]
 pub(super) struct Flight {
     pub(super) batch: Batch,
     pub(super) about: Vec<About>,
-    /// When it was sent first. The ledger applied it after that, whichever copy it was.
+    /// When the first copy was sent. The ledger applied the batch after this time, whichever copy it received.
     pub(super) sent_at: NodeTime,
     pub(super) again_at: NodeTime,
     pub(super) copies: u32,
 }
 
-/// What an item was about.
+/// The allotment and request that a batch item belongs to.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct About {
     pub(super) place: u32,
@@ -46,7 +46,7 @@ pub(super) struct About {
     pub(super) question: Option<Question>,
 }
 
-/// Which lease it named.
+/// The lease that an item refers to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Asked {
     Lease(LeaseId),
@@ -54,7 +54,7 @@ pub(super) enum Asked {
     Next,
 }
 
-/// What a batch is made of.
+/// A batch under construction.
 #[derive(Default)]
 struct Draft {
     items: Vec<Item>,
@@ -95,7 +95,7 @@ impl Reporter {
         Some(batch)
     }
 
-    /// Takes what the hot path noted: who runs low now, and who spent something when a report is due.
+    /// Collects the hot path's marks: low balances immediately, and spend when a report is due.
     fn notice(&mut self, now: NodeTime) {
         for place in self.notes.take_low() {
             self.make_urgent(place);
@@ -121,7 +121,7 @@ impl Reporter {
         }
     }
 
-    /// What is next to nothing is told later: there may be a great many users, each now and then.
+    /// Defers negligible spend to a later report, because there may be many occasional users.
     fn weigh_spent(&mut self, now: NodeTime) {
         let closing = self.notes.is_closed();
         let again_ms = self.settings.report_minor_ms / MINOR_LOOKS;
@@ -188,7 +188,7 @@ impl Reporter {
 }
 
 impl Entry {
-    /// All leases end: the node is leaving.
+    /// Ends all leases, because the node is draining.
     fn retire(&mut self) {
         for tracked in &mut self.leases {
             tracked.leased.balance.empty();
@@ -230,13 +230,13 @@ impl Entry {
     }
 }
 
-/// What is new of a lease; None if the ledger knows all of it.
+/// The item that updates a lease, or `None` if the ledger is up to date.
 fn tell(tracked: &TrackedLease, asks: Option<Question>, closes: bool) -> Option<Item> {
     let id = tracked.id()?;
     if closes {
         tracked.leased.balance.empty();
     }
-    // Before the totals are read: what is over does not change any more.
+    // Check this before reading the totals, which no longer change once the balance is final.
     let is_over = closes && tracked.leased.balance.is_over();
     let totals = tracked.totals();
     if totals == tracked.told && asks.is_none() && !is_over && !tracked.recalled {
@@ -255,7 +255,7 @@ fn tell(tracked: &TrackedLease, asks: Option<Question>, closes: bool) -> Option<
     })
 }
 
-/// Asks by name, where no lease is known: nothing can have been spent of it.
+/// An item that requests a new lease by bucket name. All its totals are 0.
 fn ask(target: Target, question: Option<Question>) -> Item {
     let none: Amount = 0;
     let (want, need) = question.map_or((none, none), |question| (question.want, question.need));

@@ -1,4 +1,4 @@
-//! One lease of this node, and what the ledger has heard of it.
+//! One lease of this node, and the totals already reported for it.
 
 use std::sync::Arc;
 
@@ -7,18 +7,18 @@ use crate::time::Span;
 use crate::unit::{Amount, MOST_AMOUNT};
 use crate::wallet::allotment::Leased;
 
-/// What a lease is to its allotment.
+/// The role of a lease in its allotment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Role {
-    /// Requests are paid from it.
+    /// Pays for requests now.
     Current,
-    /// They will be, in the window after this one.
+    /// Pays for requests in the next window.
     Next,
-    /// Open holds settle into it; then it is closed.
+    /// Only settles open reservations, and is then closed.
     Ended,
 }
 
-/// The totals that the ledger has heard.
+/// A lease's cumulative totals, as reported to the ledger.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Totals {
     pub(super) settled: Amount,
@@ -26,17 +26,17 @@ pub(super) struct Totals {
     pub(super) returned: Amount,
 }
 
-/// One lease.
+/// The reporter's record of a lease.
 #[derive(Debug)]
 pub(super) struct TrackedLease {
     pub(super) leased: Arc<Leased>,
     pub(super) role: Role,
     pub(super) window: Option<Span>,
     pub(super) told: Totals,
-    /// What the ledger has covered of the overrun, and how much of that the allowance got back.
+    /// The overrun that the ledger has covered. `restored` is the part of it added back to the allowance.
     pub(super) covered: Amount,
     pub(super) restored: Amount,
-    /// The ledger wants back what is not needed, and has not been answered.
+    /// The ledger has recalled the lease, and the node has not replied yet.
     pub(super) recalled: bool,
 }
 
@@ -49,8 +49,8 @@ impl TrackedLease {
         self.leased.id.get().copied()
     }
 
-    /// The totals as they are now. What was withdrawn is read first: it is out of reach already, so that settled and returned
-    /// together never pass what was granted.
+    /// The current totals. `withdrawn` is read first: that amount is already unspendable, so settled plus returned
+    /// never exceeds granted.
     pub(super) fn totals(&self) -> Totals {
         let balance = &self.leased.balance;
         let returned = balance.lease.withdrawn();
@@ -58,7 +58,7 @@ impl TrackedLease {
         Totals { settled, overrun: balance.overrun(), returned }
     }
 
-    /// Takes what the ledger says of it.
+    /// Applies the ledger's totals and returns the newly granted amount.
     pub(super) fn install(&mut self, granted: Amount, covered: Amount) -> Amount {
         let balance = &self.leased.balance;
         let more_covered = covered.saturating_sub(self.covered);
@@ -71,7 +71,7 @@ impl TrackedLease {
         balance.lease.grant(granted.min(MOST_AMOUNT))
     }
 
-    /// Taken in all, from lease and allowance.
+    /// The total taken from the lease and the allowance.
     pub(super) fn taken(&self) -> Amount {
         let [lease, allowance] =
             [&self.leased.balance.lease, &self.leased.balance.allowance].map(|account| {
@@ -81,7 +81,7 @@ impl TrackedLease {
         lease.saturating_add(allowance)
     }
 
-    /// What may be lent at once: all that was, less what the ledger made good.
+    /// The size of this balance's allowance, excluding what was restored after the ledger covered it.
     pub(super) fn lends(&self) -> Amount {
         let parts = self.leased.balance.allowance.parts();
         parts.granted.saturating_sub(parts.withdrawn).saturating_sub(self.restored)

@@ -1,5 +1,5 @@
-//! Requests that wait for a lease, first come first served at each allotment. They are served here, under the reporter's lock, so
-//! that what was granted for them is not lost on the way to them.
+//! Requests that wait for a lease, in a FIFO queue per allotment. They are served under the reporter's lock, so that
+//! other requests cannot take their grants first.
 
 use smallvec::SmallVec;
 use std::sync::Arc;
@@ -11,33 +11,33 @@ use crate::wallet::allotment::{Allotment, Claim, Part};
 use crate::wallet::hold::{Hold, reserve};
 use crate::wallet::refused::{Refused, Why};
 
-/// Requests that may wait for one allotment: more of them would not be served before their clients give up.
+/// Max waiters per allotment. More would not be served before their clients time out.
 pub(super) const MOST_WAITERS: usize = 4_096;
 
-/// Names a request that waits.
+/// Identifies a waiting request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ticket(pub u64);
 
-/// What asking led to.
+/// The result of enqueuing a request.
 #[derive(Debug)]
 pub enum Asked {
-    /// The answer comes later, under this ticket.
+    /// The request is waiting. Its result will carry this ticket.
     Wait(Ticket),
-    /// It is known already.
+    /// The result is available immediately.
     Known(Result<Hold, Refused>),
 }
 
-/// A request that does not wait any more.
+/// The result for a request that has finished waiting.
 #[derive(Debug)]
 pub struct Woken {
-    /// Which one.
+    /// The request's ticket.
     pub ticket: Ticket,
-    /// What it got. After the deadline [`Why::Held`] if the ledger has answered meanwhile, so that others have what it lacks,
-    /// and [`Why::Unreachable`] if it has not. Never [`Why::Dry`].
+    /// The reservation or refusal, never `NeedsLease`. At the deadline, the reason is `Contended` if the ledger has
+    /// responded in the meantime, and `Unreachable` if it has not.
     pub result: Result<Hold, Refused>,
 }
 
-/// A request that waits.
+/// A waiting request.
 #[derive(Debug)]
 pub(super) struct Waiter {
     parts: SmallVec<[(Arc<Allotment>, Amount); 4]>,
@@ -56,7 +56,7 @@ impl Waiter {
         reserve(&reporter.notes, &parts, claim, now)
     }
 
-    /// Why a request that was refused has waited in vain.
+    /// The refusal for a request whose deadline has passed.
     fn too_late(&self, reporter: &Reporter, refused: Refused) -> Refused {
         if !refused.why.is_dry() {
             return refused;
@@ -84,7 +84,7 @@ impl Reporter {
     ) -> Asked {
         for part in parts {
             if self.entry(part.allotment.place).is_some_and(|entry| entry.roll(now)) {
-                self.set_timer(part.allotment.place, Some(now)); // Those who wait already are served at the next tick.
+                self.set_timer(part.allotment.place, Some(now)); // Existing waiters are served at the next tick.
             }
         }
         let refused = match reserve(&self.notes, parts, |_| Claim::New, now) {
@@ -138,7 +138,7 @@ impl Reporter {
         }
     }
 
-    /// Gives those who wait here what there is, in their order, up to the first one that it is not enough for.
+    /// Serves an allotment's waiters in order, until the balance is too low for the next one.
     pub(super) fn serve(&mut self, place: u32, now: NodeTime, woken: &mut Vec<Woken>) {
         loop {
             let Some(entry) = self.entry(place) else { return };
@@ -152,11 +152,11 @@ impl Reporter {
             match waiter.try_reserve(self, ticket, now) {
                 Err(refused) if refused.why.is_dry() => {
                     let lacks_at = waiter.parts[refused.part].0.place;
-                    // What lacks elsewhere, too, is asked for in both places at the same time.
+                    // If both allotments are short, the request stays queued here, so both are requested concurrently.
                     if lacks_at == place || waiter.lacks_at(place, now) {
                         break;
                     }
-                    // There is enough here; it waits on elsewhere.
+                    // This allotment has enough, so the request waits at the other one.
                     self.forget_at(place, ticket);
                     self.queue_at(lacks_at, ticket, now);
                 }
@@ -175,7 +175,7 @@ impl Reporter {
         }
     }
 
-    /// Somebody waits still: ask again, now or later.
+    /// Schedules another lease request, now or later, if requests are still waiting.
     fn ask_on(&mut self, place: u32, now: NodeTime) {
         let Some(entry) = self.entry(place) else { return };
         if !entry.waiting.is_empty() && now >= entry.ask_again_at {
@@ -184,7 +184,7 @@ impl Reporter {
         self.reschedule(place, now);
     }
 
-    /// Ends the wait of those whose deadline has come.
+    /// Ends the waits whose deadline has passed.
     pub(super) fn expire(&mut self, now: NodeTime, woken: &mut Vec<Woken>) {
         while let Some((deadline, ticket)) = self.deadlines.first().copied() {
             if deadline > now {
@@ -202,7 +202,7 @@ impl Reporter {
         }
     }
 
-    /// Ends the wait of all.
+    /// Ends all waits.
     pub(super) fn dismiss(&mut self, now: NodeTime) -> Vec<Woken> {
         let mut woken = Vec::new();
         while let Some((ticket, waiter)) = self.waiters.first_key_value() {
@@ -214,7 +214,7 @@ impl Reporter {
     }
 }
 
-/// All parts that have too little, so that they are asked for at the same time; `known` is one of them.
+/// The indexes of all parts that are short, so that their leases are requested together. `known` is always included.
 fn lacking(parts: &[Part<'_>], known: usize, now: NodeTime) -> SmallVec<[usize; 4]> {
     let lacks = |part: &Part<'_>| part.allotment.avail(now) < part.amount.max(1);
     (0..parts.len()).filter(|at| *at == known || lacks(&parts[*at])).collect()

@@ -1,4 +1,4 @@
-//! The world's notices, applied once and in their order.
+//! Applies the global ledger's notices to a regional ledger, once each and in order.
 
 use std::collections::BTreeSet;
 
@@ -10,9 +10,9 @@ use crate::ledger::regions::messages::{Advance, Notice, Notices, Outlook, Told, 
 use crate::ledger::{Entry, Ledger};
 use crate::unit::Amount;
 
-/// A bucket that nodes asked for within this time is in use here: a recall gets a part of it at most.
+/// A bucket that nodes requested within this time is in use, and a recall takes only part of it.
 pub(super) const IN_USE_MS: u64 = 3_000;
-/// Nodes have answered a recall within this time.
+/// Time allowed for nodes to reply to a recall.
 const RECALL_MS: u64 = 1_000;
 
 impl Ledger {
@@ -22,10 +22,10 @@ impl Ledger {
         nudges: &mut Vec<Nudge>,
     ) -> Result<(), Rejected> {
         if self.borrower().is_none() && (self.next_budget > 0 || self.next_session > 0) {
-            return Err(Rejected::invalid("command", "one for the world's ledger"));
+            return Err(Rejected::invalid("command", "a command for the global ledger"));
         }
         if run.after != self.borrowing().heard {
-            return Ok(()); // Another leader has passed them on.
+            return Ok(()); // Another leader already applied these notices.
         }
         let mut changed = BTreeSet::new();
         for Notice(told) in &run.notices {
@@ -95,7 +95,7 @@ impl Ledger {
         let (now, taken, before) = (self.now, self.borrowing().taken, self.outlook_now(slot));
         let own = self.borrowed(slot);
         if own.claimed_in.is_none_or(|report| report > taken) {
-            return; // It was for a lease of this bucket that is closed, and goes back with it.
+            return; // The grant was for an earlier, closed lease and is returned with it.
         }
         own.owed = own.owed.saturating_sub(covered);
         own.outlook = Some((now, outlook));
@@ -109,7 +109,7 @@ impl Ledger {
             self.tell_all_denied(slot, nudges);
         }
         if outlook.soon < self.want(slot) {
-            self.recall(slot, None, nudges); // Regions can only even out what does not lie on nodes.
+            self.recall(slot, None, nudges); // Regions can only rebalance what nodes do not hold.
         }
         if granted > 0 {
             self.tell_denied(slot, nudges);

@@ -1,5 +1,6 @@
-//! A group's side. It is the same ledger with the same sessions and leases; but a bucket has what the world has lent, not its
-//! budget's limit. `hear` applies notices, `report` drafts reports, and `refuse` says why a node gets nothing.
+//! The regional side. A regional ledger has ordinary sessions and leases, but its buckets hold what the global ledger
+//! has lent instead of the budget's limit. `notices` applies notices, `report` drafts reports, and `refuse` decides
+//! denials.
 
 mod hear;
 mod refuse;
@@ -19,66 +20,67 @@ use crate::time::Timestamp;
 use crate::unit::Amount;
 use crate::window::{Window, rolling};
 
-/// News that nobody waits for are reported so often, and nothing at all so often.
+/// Report intervals: with non-urgent changes, and with no changes.
 const REPORT_MS: u64 = 250;
 const HEARTBEAT_MS: u64 = 1_000;
-/// A world that has not answered for so long is not waited for.
+/// The group is cut off if a report is unconfirmed for this long.
 const CUT_OFF_MS: u64 = 4_000;
 
-/// A group's dealings with the world.
+/// A regional group's state towards the global ledger.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Borrower {
-    /// How many notices were applied.
+    /// The number of notices applied.
     pub heard: u64,
-    /// The report that the world has not confirmed.
+    /// The report that the global ledger has not confirmed yet.
     pub report: Option<Report>,
-    /// How many it has confirmed, and when the last one was, by this ledger's clock.
+    /// The number of confirmed reports, and the local time of the last confirmation.
     taken: u64,
     taken_at: Timestamp,
     drafted_at: Timestamp,
     until: Timestamp,
     advances: BTreeMap<BudgetId, Advance>,
     is_closing: bool,
-    /// The world had more notices. No report is drafted between the recalls that make room for an advance and the advance itself.
+    /// More notices are pending. No report may be drafted between the recalls that make room for an advance and the
+    /// advance itself.
     is_behind: bool,
-    /// One for each open bucket.
+    /// One entry per open bucket.
     buckets: BTreeMap<u32, Borrowed>,
-    /// Buckets with news that somebody waits for, and with others.
+    /// Buckets with changes that a request is waiting for. `news` has those with other changes.
     urgent: BTreeSet<u32>,
     news: BTreeSet<u32>,
-    /// Not reported yet.
+    /// Rows not yet reported.
     rows: BTreeMap<RowKey, Row>,
 }
 
-/// The group's lease of one bucket.
+/// The group's lease on one bucket.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Borrowed {
-    /// The advance that it began with, and the report that says so.
+    /// The initial advance, and the sequence number of the report that claims it.
     advance: Amount,
     claimed_in: Option<u64>,
-    /// Since the last report.
+    /// Amounts since the last report.
     refilled: Amount,
     returned: Amount,
-    /// Since its claim.
+    /// Total returned since the claim.
     returned_ever: Amount,
-    /// As far as they were reported.
+    /// Totals already reported.
     spent: Amount,
     forfeited: Amount,
-    /// Reported as overrun, and not covered.
+    /// Reported as overrun and not yet covered.
     owed: Amount,
-    /// What the world said last, and when.
+    /// The latest availability from the global ledger, and when it arrived.
     outlook: Option<(Timestamp, Outlook)>,
-    /// The least that a node was refused since the last report.
+    /// The smallest need denied to a node since the last report.
     refused: Option<Amount>,
-    /// When a node last asked for some.
+    /// When a node last requested a grant.
     used_at: Timestamp,
-    /// No top-up is asked for before, and how long the last pause between two was.
+    /// The earliest time for the next top-up request, and the current backoff.
     quiet_until: Timestamp,
     pause_ms: u64,
     recalled: Option<Recalled>,
 }
 
-/// For a while, what nodes give back goes on to the world.
+/// A recall in progress. Until it expires, amounts that nodes return are passed on to the global ledger.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Recalled {
     until: Timestamp,
@@ -87,7 +89,7 @@ struct Recalled {
 }
 
 impl Borrower {
-    /// Whether hearing that there is nothing new would lead to a report.
+    /// Whether applying an empty list of notices would draft a report.
     pub fn is_due(&self, now: Timestamp) -> bool {
         let pause_ms = if self.news.is_empty() && self.rows.is_empty() { HEARTBEAT_MS } else { REPORT_MS };
         self.report.is_none()
@@ -95,22 +97,22 @@ impl Borrower {
             && (!self.urgent.is_empty() || now.since(self.drafted_at) >= pause_ms)
     }
 
-    /// Whether the world has not answered for some seconds.
+    /// Whether a report has been unconfirmed for several seconds.
     pub const fn is_cut_off(&self, now: Timestamp) -> bool {
         self.report.is_some() && now.since(self.drafted_at) >= CUT_OFF_MS
     }
 
-    /// Whether the mandate is over. Nodes' leases must not be renewed then.
+    /// Whether the mandate has expired. Nodes' leases must not be renewed after that.
     pub fn has_lapsed(&self, now: Timestamp) -> bool {
         self.until <= now.plus(SKEW_MS)
     }
 
-    /// Rows that the world has not confirmed.
+    /// The number of rows that the global ledger has not confirmed.
     pub fn untold_rows(&self) -> usize {
         self.rows.len() + self.report.as_ref().map_or(0, |report| report.rows.len())
     }
 
-    /// Whether it has made its last report.
+    /// Whether the group has drafted its final report.
     pub(in crate::ledger) fn has_closed(&self) -> bool {
         self.report.as_ref().is_some_and(|report| report.is_last)
     }
@@ -121,12 +123,12 @@ impl Borrower {
 }
 
 impl Ledger {
-    /// Whether this is a group's ledger that has not heard of that budget yet.
+    /// Whether this is a regional ledger that has not received `budget` yet.
     pub fn awaits(&self, budget: BudgetId) -> bool {
         self.borrower().is_some() && budget.0 > self.next_budget
     }
 
-    /// A new bucket has the advance.
+    /// Funds a new bucket with the advance.
     pub(in crate::ledger) fn take_advance(&mut self, slot: u32) {
         let Some(borrower) = &mut self.regions.borrower else { return };
         let bucket = &mut self.buckets[slot];
@@ -138,13 +140,13 @@ impl Ledger {
         borrower.news.insert(slot);
     }
 
-    /// Keeps a row for the next report.
+    /// Queues a row for the next report.
     pub(in crate::ledger) fn pass_row_on(&mut self, key: &RowKey, row: &Row) {
         self.borrowing().rows.entry(key.clone()).or_default().merge(row);
     }
 
-    /// While it is alone, a group makes good what it has spent of a rolling bucket and could not report. The world still counts
-    /// that as leased, so the two together never have more than the burst.
+    /// While disconnected, a group refills the unreported spend of a rolling bucket itself. The global ledger still
+    /// counts that amount as leased, so the two together never exceed the burst.
     pub(in crate::ledger) fn refill(&mut self, slot: u32) {
         let (Some(borrower), bucket) = (&mut self.regions.borrower, &mut self.buckets[slot]) else { return };
         let Window::Rolling(rolling) = &self.budgets[&bucket.budget].budget.window else { return };
@@ -161,7 +163,7 @@ impl Ledger {
         }
     }
 
-    /// Something has happened in a bucket.
+    /// Marks a bucket as changed for the next report.
     pub(in crate::ledger) fn note_news(&mut self, slot: u32) {
         let now = self.now;
         if let Some(Recalled { keep, .. }) = self.borrowed(slot).recalled.filter(|one| now < one.until) {
@@ -173,7 +175,8 @@ impl Ledger {
         self.borrowing().news.insert(slot);
     }
 
-    /// Takes up to so much out of nodes' reach, to be reported as returned. The region keeps `keep`, leases included.
+    /// Withdraws up to `max` from the bucket, to be reported as returned. The region retains `keep`, including its
+    /// leases.
     fn give_up(&mut self, slot: u32, most: Amount, keep: Amount) {
         let amount = most.min((self.unlent(slot) + self.buckets[slot].outstanding).saturating_sub(keep));
         let Some(minted) = self.buckets[slot].minted.as_mut().filter(|_| amount > 0) else { return };

@@ -1,5 +1,5 @@
-//! What a group tells a node that it has too little for. It answers from what the world said last, and asks again meanwhile, so
-//! that a request waits for another region only where that is likely to help.
+//! Decides a regional group's verdict when it cannot cover a node's need. It uses the last availability from the global
+//! ledger and refreshes it in the background, so a request waits for another region only if that is likely to help.
 
 use crate::ledger::Ledger;
 use crate::ledger::grant::{Ask, Decision, Reach, SILENT_AGAIN_MS};
@@ -8,11 +8,11 @@ use crate::ledger::regions::messages::{Outlook, Urgency};
 use crate::unit::Amount;
 use crate::window::{Minted, Window};
 
-/// What the world said is believed for so long. Longer than a node believes a refusal.
+/// How long an availability stays valid. Longer than a node caches a denial.
 const OUTLOOK_MS: u64 = 15_000;
 
 impl Ledger {
-    /// A node asks for some of a bucket.
+    /// Records that a node requested a grant from the bucket.
     pub(in crate::ledger) fn note_use(&mut self, slot: u32) {
         let (now, own) = (self.now, self.borrowed(slot));
         (own.used_at, own.pause_ms) = (now, 0);
@@ -55,19 +55,19 @@ impl Ledger {
         Verdict::Exhausted { until: if may_return { until.min(now.plus(SILENT_AGAIN_MS)) } else { until } }
     }
 
-    /// Whether so much comes by waiting, also without the world.
+    /// Whether `missing` will be refilled locally, without the global ledger.
     fn refills(&mut self, slot: u32, missing: Amount) -> bool {
         let (budget, spent) = (self.buckets[slot].budget, self.buckets[slot].spent);
         let own = self.borrowed(slot);
         missing <= spent - own.spent - own.refilled && self.borrowing().advance(budget).rate > 0
     }
 
-    /// What the world could still lend at best. None where that is not known.
+    /// The most that the global ledger could still lend, if known.
     pub(in crate::ledger) fn left_in_world(&self, slot: u32) -> Option<Amount> {
         self.outlook_now(slot).map(|outlook| outlook.at_best)
     }
 
-    /// What the world said, with what was given back and what a rolling window has made free since.
+    /// The last availability from the global ledger, plus what was returned and refilled since.
     pub(super) fn outlook_now(&self, slot: u32) -> Option<Outlook> {
         let own = self.borrower()?.buckets.get(&slot)?;
         let (at, outlook) = own.outlook?;

@@ -1,5 +1,5 @@
-//! The next report: what changed in buckets, what is wished for, and rows. It is part of the group's state before it is sent, so
-//! a new leader sends the same one.
+//! Drafts a group's next report: bucket deltas, requests and rows. The report becomes part of the group's state before
+//! it is sent, so a new leader sends the same one.
 
 use std::mem::{replace, take};
 
@@ -10,11 +10,11 @@ use crate::ledger::regions::messages::{News, Report, Wish};
 use crate::ledger::rows::{Row, RowKey};
 use crate::unit::Amount;
 
-/// Names in the rows of one report.
+/// Max total length of the names in one report's rows.
 const MOST_ROW_BYTES: usize = 4 << 20;
-/// Stock is wanted of a bucket that nodes asked for within this time.
+/// A bucket is restocked if nodes requested from it within this time.
 const WANTED_MS: u64 = 1_000;
-/// A top-up is asked for again after so long, and after twice as long each time.
+/// Initial backoff between top-up requests. It doubles each time.
 pub(super) const TOP_UP_MS: u64 = 10_000;
 
 impl Ledger {
@@ -102,13 +102,13 @@ impl Ledger {
         }
     }
 
-    /// A bucket that no node has a lease of is closed once it has a whole advance. Else it is looked at again.
+    /// An unleased bucket is closed once it holds a full advance. Otherwise another check is scheduled.
     fn idle_wish(&mut self, slot: u32) -> Wish {
         let (now, unlent) = (self.now, self.unlent(slot));
         let (budget, end) = (self.buckets[slot].budget, self.buckets[slot].window.end);
         let missing = self.borrowing().advance(budget).amount.saturating_sub(unlent);
         let own = self.borrowed(slot);
-        // Not before its claim is confirmed: a larger advance may be on its way.
+        // Not before its claim is confirmed, because a larger advance may be in transit.
         if missing == 0 && own.claimed_in.is_some() {
             return Wish::Close;
         }
@@ -122,7 +122,7 @@ impl Ledger {
         if is_due { Wish::TopUp(missing) } else { Wish::Nothing }
     }
 
-    /// Stock for a bucket in use: as much as an advance again, once a quarter of that is lent.
+    /// The amount that restocks an active bucket to a full advance, once a quarter of the advance is lent.
     pub(super) fn want(&mut self, slot: u32) -> Amount {
         let (now, unlent, budget) = (self.now, self.unlent(slot), self.buckets[slot].budget);
         let level = self.borrowing().advance(budget).amount;

@@ -1,4 +1,4 @@
-//! How large advances are, for how long they hold, and how they change without a moment in which two may spend the same.
+//! Sizes and renews advances, and changes them so that two ledgers can never spend the same amount.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,25 +15,25 @@ use crate::time::Timestamp;
 use crate::unit::Amount;
 use crate::window::Window;
 
-/// A mandate reaches so far ahead when it is given. It bounds how long a region that is cut off serves a revoked key.
+/// The length of a mandate. It bounds how long a disconnected region serves a revoked key.
 pub const MANDATE_MS: u64 = 75 * 60_000;
-/// It is renewed so often, which costs a look at all buckets.
+/// Interval between renewals. Each renewal scans all buckets.
 const RENEWAL_MS: u64 = 10 * 60_000;
-/// Regions get this part of a budget in advance. The rest goes where it is asked for, without a recall.
+/// Half of a budget is advanced to regions. The rest is granted on demand, without a recall.
 const ADVANCED_PART: u64 = 2;
 
-/// One group's advance of one budget.
+/// One group's advance on one budget.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Promised {
-    /// What the group was told last, and in which notice.
+    /// The advance last sent to the group, and the number of that notice.
     pub(super) told: Advance,
     notice: u64,
-    /// The most that it may still claim.
+    /// The most that the group may still claim.
     pub(super) withheld: Advance,
 }
 
 impl Ledger {
-    /// Advances of a bucket that groups may have taken and have not claimed.
+    /// A bucket's advances that groups may have taken but have not claimed.
     pub(in crate::ledger) fn unclaimed(&self, slot: u32) -> impl Iterator<Item = (SessionId, Amount)> {
         let bucket = &self.buckets[slot];
         self.groups().iter().filter_map(move |(id, group)| {
@@ -44,7 +44,7 @@ impl Ledger {
         })
     }
 
-    /// A budget has changed. Groups that are silent hear of it when they are back.
+    /// Sends a changed budget to all groups. Unresponsive groups receive it when they return.
     pub(in crate::ledger) fn brief_all(&mut self, budget: BudgetId) {
         for id in self.groups().keys().copied().collect::<Vec<_>>() {
             let speaks = self.speaks(id);
@@ -60,7 +60,7 @@ impl Ledger {
         }
     }
 
-    /// Brings a group that has reported up to date.
+    /// Renews the mandate and updates the advances of a group that has reported.
     pub(super) fn renew(&mut self, id: SessionId) {
         let (regions, until) = (self.region_count(), self.now.plus(MANDATE_MS));
         let before = self.group(id).until;
@@ -75,7 +75,8 @@ impl Ledger {
         }
     }
 
-    /// The group has claimed all that it took before the notices that it has confirmed.
+    /// Lowers the withheld amounts. The group has claimed everything that it took before the notices that it has
+    /// confirmed.
     pub(super) fn withhold_less(&mut self, id: SessionId) {
         let (group, mut is_less) = (self.group(id), false);
         for promised in group.advances.values_mut().filter(|promised| promised.notice <= group.confirmed) {
@@ -87,7 +88,7 @@ impl Ledger {
         }
     }
 
-    /// Has every group's advances worked out with its next report.
+    /// Recomputes each group's advances at its next report.
     pub(super) fn divide_again(&mut self) {
         self.regions.groups.values_mut().for_each(|group| group.regions = 0);
     }
@@ -99,7 +100,7 @@ impl Ledger {
             let has_buckets = self.budgets.get(&budget).is_some_and(|entry| entry.open_buckets > 0);
             let told = self.groups()[&id].advances.get(&budget).map(|promised| promised.told);
             if has_buckets && told.is_none() && advance.is_some() {
-                self.tell_terms(id, budget, Some(Advance::default())); // So that it can open those that have no room.
+                self.tell_terms(id, budget, Some(Advance::default())); // Lets the group open buckets that cannot fit the advance.
             }
             let group = self.group(id);
             if !group.changed.remove(&budget) && told == advance {
@@ -135,8 +136,8 @@ impl Ledger {
         group.advances.entry(number).and_modify(|promised| promised.notice = notice);
     }
 
-    /// Has the group open, with the advance that it knows, those of these buckets that may have no room for a larger one. One that
-    /// it has claimed is among them: the report that closes it may be on its way.
+    /// Makes the group open, with its current advance, each selected bucket that may not fit a larger one. This
+    /// includes claimed buckets, because a report that closes them may be in transit.
     fn make_room(&mut self, id: SessionId, among: impl Fn(&Bucket) -> bool) {
         let open = self.buckets.iter().filter(|(_, bucket)| among(bucket));
         for slot in open.map(|(slot, _)| slot).collect::<Vec<_>>() {
@@ -146,7 +147,8 @@ impl Ledger {
         }
     }
 
-    /// Its reserve and an even part of the rest, as far as others' advances leave as much. None of a deleted budget.
+    /// The region's reserve plus an equal share of the rest, limited to what other groups' advances leave. `None` for a
+    /// deleted budget.
     fn advance(&self, id: SessionId, budget: BudgetId, regions: usize) -> Option<Advance> {
         let (rule, group) =
             (&self.budgets.get(&budget).filter(|entry| !entry.deleted)?.budget, &self.groups()[&id]);
@@ -172,7 +174,8 @@ impl Ledger {
         self.places.values().chain(live.map(|group| &group.region)).collect::<BTreeSet<_>>().len().max(1)
     }
 
-    /// Before each command: leaves groups that have fallen silent their part of rolling budgets, from the moment they fell silent.
+    /// Runs before each command. Cedes their share of rolling rates to groups that have stopped reporting, effective
+    /// from when they became disconnected.
     pub(in crate::ledger) fn notice_silence(&mut self) {
         let (now, mut since) = (self.now, None);
         for group in self.regions.groups.values_mut() {
@@ -187,7 +190,7 @@ impl Ledger {
         }
     }
 
-    /// Rolling buckets fill at the old rate until `at`, and then at what groups that are alone leave of it.
+    /// Refills rolling buckets at the old rate until `at`, and afterwards at the rate not ceded to disconnected groups.
     pub(super) fn cede_rates(&mut self, at: Timestamp) {
         let is_other = |budget: &BudgetId| self.budgets[budget].ceded != self.ceded(*budget);
         let changed: BTreeSet<BudgetId> = self.budgets.keys().copied().filter(is_other).collect();

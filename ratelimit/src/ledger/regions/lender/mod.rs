@@ -1,5 +1,5 @@
-//! The world's side: groups are founded, closed and given up here. `advances` says what each may take unasked, and `reports`
-//! books what it tells.
+//! The global side: creates, closes and abandons regional groups. `advances` decides what each group may spend without
+//! asking, and `reports` applies what it reports.
 
 mod advances;
 mod reports;
@@ -23,58 +23,59 @@ use crate::time::Timestamp;
 use crate::unit::Amount;
 use crate::window::Window;
 
-/// The node of groups' sessions. No node has this number.
+/// A placeholder node ID for the sessions of groups.
 const NO_NODE: NodeId = NodeId(u64::MAX);
-/// Notices in one entry of a group's log. A budget counts for many, since it may be long.
+/// Max notices per entry of a group's log. A budget definition can be large, so it counts as `TERMS_WEIGHT` notices.
 const MOST_NOTICES: usize = 8_192;
 const TERMS_WEIGHT: usize = 256;
 
-/// A region's group, as the world knows it.
+/// The global ledger's record of a regional group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Group {
-    /// Whose.
+    /// The region's name.
     pub region: String,
-    /// The nodes that keep its log, as of its last report. Before the first one: its founder.
+    /// The group's voters as of its last report. Before the first report, its bootstrap node.
     pub voters: Vec<NodeId>,
-    /// How far it is.
+    /// The lifecycle phase.
     pub phase: Phase,
-    /// How many of its reports were applied.
+    /// The number of reports applied.
     pub reports: u64,
-    /// Its mandate.
+    /// The end of the group's mandate.
     until: Timestamp,
     advances: BTreeMap<BudgetId, Promised>,
-    /// Budgets that changed since it was last told of them.
+    /// Budgets that changed since they were last sent to the group.
     changed: BTreeSet<BudgetId>,
-    /// For how many regions its advances were worked out. 0: they are to be worked out again.
+    /// The region count for which the advances were computed. 0 forces a recomputation.
     regions: usize,
-    /// Those that it has not confirmed, and how many came before them.
+    /// Notices that the group has not confirmed. `confirmed` counts those before them.
     notices: VecDeque<Notice>,
     confirmed: u64,
-    /// When the last report was applied that it knows to be applied.
+    /// When the last report was applied that the group knows to be applied.
     confirmed_at: Timestamp,
-    /// Whether it may be refilling rolling buckets by itself.
+    /// Whether the group may be refilling rolling buckets itself.
     is_alone: bool,
-    /// Buckets that it was asked to claim.
+    /// Buckets that the group was asked to claim.
     pub(super) recalled: BTreeSet<u32>,
     pub(super) leases: BTreeMap<u32, Lent>,
 }
 
-/// A group's life.
+/// The lifecycle phase of a group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Phase {
-    /// Its nodes are getting ready.
+    /// The group's nodes are starting up.
     #[default]
     Forming,
-    /// It knows the budgets, and lends.
+    /// The group has the budgets and grants leases.
     Open,
-    /// Its nodes go back to the world's ledger, and it gives back what it has.
+    /// The group's nodes are moving back to the global ledger, and it is returning its balance.
     Closing,
-    /// It was given up. It is remembered while something is withheld for it.
+    /// The group was abandoned. Its record is kept while an advance is withheld for it.
     Lost,
 }
 
 impl Group {
-    /// The next notices for a ledger that has `heard` so many. None if this replica is older than those, or the ledger is.
+    /// The next notices for a regional ledger that has applied `applied` of them. `None` if this replica or that ledger
+    /// is out of date.
     pub fn notices(&self, heard: u64) -> Option<Notices> {
         let known = usize::try_from(heard.checked_sub(self.confirmed)?).ok()?;
         let (left, mut weight) = (self.notices.len().checked_sub(known)?, 0);
@@ -86,12 +87,12 @@ impl Group {
         Some(Notices { after: heard, is_all: notices.len() == left, notices })
     }
 
-    /// When it stops lending, unless it hears of the world before.
+    /// When the group stops granting leases, unless its mandate is renewed.
     pub const fn ends(&self) -> Timestamp {
         Timestamp(self.until.0.saturating_sub(SKEW_MS))
     }
 
-    /// What is withheld for it of each bucket that it has not claimed.
+    /// By budget, the amount withheld for the group in each bucket that it has not claimed.
     pub fn advances(&self) -> impl Iterator<Item = (BudgetId, Amount)> {
         self.advances.iter().map(|(id, one)| (*id, one.withheld.amount)).filter(|(_, amount)| *amount > 0)
     }
@@ -100,14 +101,14 @@ impl Group {
         self.notices.push_back(Notice(told));
     }
 
-    /// How many notices there were.
+    /// The total number of notices issued.
     fn told(&self) -> u64 {
         self.confirmed + self.notices.len() as u64
     }
 }
 
 impl Ledger {
-    /// Whether a group was given up or has closed. Not so for one that is newer than this replica.
+    /// Whether a group was abandoned or has closed. False for a group that is newer than this replica.
     pub fn is_over(&self, group: SessionId) -> bool {
         group.0 <= self.next_session && self.live_group(group).is_err()
     }
@@ -119,7 +120,7 @@ impl Ledger {
         if self.borrower().is_some() || region.len() > MOST_NAME_BYTES {
             return Err(Rejected::invalid(
                 "region",
-                format!("at most {MOST_NAME_BYTES} bytes, in the world's ledger"),
+                format!("at most {MOST_NAME_BYTES} bytes, in the global ledger"),
             ));
         }
         if self.groups().len() >= MOST_REGIONS || !self.has_room_for_session() {
@@ -133,7 +134,7 @@ impl Ledger {
 
     pub(super) fn close_group(&mut self, id: SessionId) -> Result<(), Rejected> {
         match self.live_group(id)?.phase {
-            Phase::Forming => self.remove_group(id), // No node has used it.
+            Phase::Forming => self.remove_group(id), // No node has used the group.
             Phase::Open => {
                 let group = self.group(id);
                 (group.phase, group.regions) = (Phase::Closing, 0);
@@ -153,7 +154,7 @@ impl Ledger {
         if let Some(session) = self.sessions.get_mut(&id) {
             session.standing = Standing::Superseded;
         }
-        // They stay, empty, to say that their buckets' advances were claimed.
+        // The empty leases remain, to record that the advances of their buckets were claimed.
         for lease in self.leases_of(id).collect::<Vec<_>>() {
             self.count_as_spent(lease);
         }
@@ -162,7 +163,7 @@ impl Ledger {
 
     pub(super) fn release_group(&mut self, id: SessionId, nudges: &mut Vec<Nudge>) -> Result<(), Rejected> {
         if self.live_group(id).is_ok() {
-            return Err(Rejected::invalid("group", "one that was given up"));
+            return Err(Rejected::invalid("group", "a group that was abandoned"));
         }
         self.remove_group(id);
         let refusing = self.buckets.iter().filter(|(_, bucket)| bucket.leases > 0).map(|(slot, _)| slot);
@@ -172,7 +173,7 @@ impl Ledger {
         Ok(())
     }
 
-    /// Frees lost groups' advances of windows that began after their mandates.
+    /// Frees the advances of lost groups for windows that began after their mandates ended.
     pub(in crate::ledger) fn age_groups(&mut self) {
         let now = self.now;
         let lapsed =
@@ -217,10 +218,10 @@ impl Ledger {
     }
 
     fn group(&mut self, id: SessionId) -> &mut Group {
-        self.regions.groups.get_mut(&id).expect("callers have looked the group up")
+        self.regions.groups.get_mut(&id).expect("callers check that the group exists")
     }
 
-    /// A group has one lease of a bucket at most.
+    /// A group has at most one lease per bucket.
     fn lease_of(&self, group: SessionId, slot: u32) -> Option<u32> {
         self.chain(&self.buckets[slot]).find(|(_, lease)| lease.session == group).map(|(lease, _)| lease)
     }

@@ -1,4 +1,5 @@
-//! A group's report is booked, and its wishes are answered. What it waits for is sent when it comes back, without another question.
+//! Applies a group's report and serves its requests. An amount that a group is waiting for is sent as soon as it is
+//! available, without another request.
 
 use serde::{Deserialize, Serialize};
 
@@ -12,18 +13,18 @@ use crate::ledger::regions::messages::{News, Outlook, Report, Told, Urgency, Wis
 use crate::ledger::session::Standing;
 use crate::unit::{Amount, MOST_AMOUNT};
 
-/// This part of a bucket is gone before a recall gets to a region that uses it.
+/// A region that is using a bucket spends about 1/25 of it before a recall arrives.
 const SCRAP_PART: u64 = 25;
 
-/// What is known of a group's lease beside its totals.
+/// State of a group's lease in addition to its totals.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::ledger::regions) struct Lent {
-    /// Not lent on to a node.
+    /// The amount that the group has not leased to a node.
     idle: Amount,
     is_in_use: bool,
-    /// What its requests wait for: the one that lacks least, and all.
+    /// The shortfall of the group's waiting requests: the smallest one, and the total.
     waits: Option<(Amount, Amount)>,
-    /// How much of its overrun it knows to be covered.
+    /// The part of the overrun that the group knows to be covered.
     covered: Amount,
 }
 
@@ -40,7 +41,7 @@ impl Ledger {
             return Ok(());
         }
         if report.sequence != group.reports + 1 || !(group.confirmed..=group.told()).contains(&report.heard) {
-            return self.give_up_group(id); // The world has lost entries that the group went by.
+            return self.give_up_group(id); // The global log lost entries that the group relied on.
         }
         let session = self.sessions.get_mut(&id).ok_or(Rejected::UnknownSession)?;
         session.standing = Standing::Speaks;
@@ -67,7 +68,7 @@ impl Ledger {
             self.withhold_less(id);
         }
         if was_silent {
-            // It has not heard of limits that were lowered meanwhile.
+            // The group missed any limits that were lowered while it was unresponsive.
             for slot in self.buckets.iter().map(|(slot, _)| slot).collect::<Vec<_>>() {
                 self.recall_owed(slot);
             }
@@ -112,7 +113,7 @@ impl Ledger {
         self.tell_denied(slot, nudges);
     }
 
-    /// The lease that news are about. A claim is booked however many buckets there are: it may be spent already.
+    /// The lease that a delta refers to. A claim ignores the bucket limit, because the advance may already be spent.
     fn claimed(&mut self, id: SessionId, news: &News) -> Option<u32> {
         let open = self.find(&news.bucket, news.window.start);
         let known = open.and_then(|slot| self.lease_of(id, slot));
@@ -146,7 +147,7 @@ impl Ledger {
         }
         self.cover(lease);
         if self.free(slot) < 0 {
-            // As after a recovery that lost entries. It must not make the snapshot unreadable.
+            // Possible after a recovery that lost log entries. The snapshot must still pass the invariant checks.
             self.budgets.entry(news.bucket.budget).and_modify(|entry| entry.overran = true);
         }
         if let Recall::Asked(at) = self.leases[lease].recall
@@ -204,18 +205,19 @@ impl Ledger {
         Outlook { soon, at_best, silent, returned: self.leases[asking].returned, most }
     }
 
-    /// Whether some group has a part of a bucket that its nodes don't ask for.
+    /// Whether any group holds a part of the bucket that its nodes are not using.
     fn has_unused(&self, slot: u32) -> bool {
         let mut lent = self.leases_of_groups(slot).into_iter().filter_map(|lease| self.lent(lease));
         self.unclaimed(slot).next().is_some() || lent.any(|lent| !lent.is_in_use && lent.idle > 0)
     }
 
-    /// None of a node's lease.
+    /// `None` if the lease belongs to a node.
     fn lent(&self, lease: u32) -> Option<&Lent> {
         self.groups().get(&self.leases[lease].session)?.leases.get(&lease)
     }
 
-    /// How much more is left of a bucket than is free: what groups have not lent on, less the advances of those that are silent.
+    /// What remains of a bucket beyond its free amount: the groups' idle balances, minus the advances of unresponsive
+    /// groups.
     pub(in crate::ledger) fn left_in_groups(&self, slot: u32) -> i128 {
         let idle = self
             .leases_of_groups(slot)
@@ -225,7 +227,7 @@ impl Ledger {
         idle.map(i128::from).sum::<i128>() - silent.map(|(_, amount)| i128::from(amount)).sum::<i128>()
     }
 
-    /// Of those that speak.
+    /// The leases that active groups hold on a bucket.
     fn leases_of_groups(&self, slot: u32) -> Vec<u32> {
         self.groups()
             .keys()
@@ -234,7 +236,7 @@ impl Ledger {
             .collect()
     }
 
-    /// Sends groups what their requests wait for, if it is there now.
+    /// Grants groups what their requests are waiting for, if it is now available.
     pub(in crate::ledger) fn serve_groups(&mut self, slot: u32) {
         for lease in self.leases_of_groups(slot) {
             let (free, id) = (self.lendable(lease), self.leases[lease].session);
@@ -245,12 +247,12 @@ impl Ledger {
         }
     }
 
-    /// An operator has changed what a bucket has.
+    /// Sends groups the bucket's new availability after an adjustment.
     pub(in crate::ledger) fn tell_outlooks(&mut self, slot: u32) {
         self.leases_of_groups(slot).into_iter().for_each(|lease| self.lend(lease, 0));
     }
 
-    /// Recalls from groups where more is out and advanced than the bucket has.
+    /// Recalls from groups if leases and advances together exceed the bucket's balance.
     pub(in crate::ledger) fn recall_owed(&mut self, slot: u32) {
         let advanced = || self.unclaimed(slot).map(|(_, amount)| i128::from(amount)).sum();
         if self.buckets.get(slot).is_some() && self.free(slot) < advanced() {
