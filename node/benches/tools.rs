@@ -1,8 +1,8 @@
-//! What a call of a tool costs through the gateway: `cargo bench -p tollgate --bench tools [-- CALLS]`
+//! Measures the gateway's overhead per MCP tool call: `cargo bench -p tollgate --bench tools [-- CALLS]`
 //!
-//! A server that answers at once, on loopback, is called directly and through `tollgate run` in turn, over a connection each, one
-//! call at a time. Half of the rounds begin with the one, half with the other. Printed are both times and their difference at p50
-//! and p99. Nothing fails because of a figure.
+//! An MCP server on loopback responds immediately. It is called directly and through `tollgate run`, one call at a
+//! time, with one connection for each path. The order of the two paths alternates between rounds. Prints both latencies
+//! and their difference at p50 and p99. No result fails the run.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -10,7 +10,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 const CALLS: usize = 20_000;
-/// Not counted: connections, caches and clocks warm up.
+/// Warm-up rounds, which are not counted.
 const WARM: usize = 500;
 
 const ROUTE: &str = "
@@ -27,16 +27,16 @@ spec: {backendRefs: [{group: gateway.envoyproxy.io, kind: Backend, name: tools}]
 
 fn main() {
     let calls = std::env::args().skip(1).find_map(|argument| argument.parse().ok()).unwrap_or(CALLS);
-    let server = TcpListener::bind("127.0.0.1:0").expect("loopback has a port");
-    let direct = server.local_addr().expect("it is bound");
+    let server = TcpListener::bind("127.0.0.1:0").expect("a loopback port is free");
+    let direct = server.local_addr().expect("the listener is bound");
     std::thread::spawn(move || {
         for stream in server.incoming().flatten() {
             std::thread::spawn(move || answer(stream));
         }
     });
-    let folder = tempfile::tempdir().expect("there is room");
+    let folder = tempfile::tempdir().expect("a temporary directory is created");
     let file = folder.path().join("route.yaml");
-    std::fs::write(&file, ROUTE.replace("PORT", &direct.port().to_string())).expect("there is room");
+    std::fs::write(&file, ROUTE.replace("PORT", &direct.port().to_string())).expect("the manifest is written");
     let (mut gateway, through) = start(&file, folder.path());
 
     let (mut direct, mut through) = (Client::new(direct, "echo"), Client::new(through, "tools__echo"));
@@ -70,15 +70,15 @@ fn start(file: &std::path::Path, folder: &std::path::Path) -> (Child, SocketAddr
     command.args(["run", "--listen", "127.0.0.1:0", "--admin", "127.0.0.1:0", "--cluster", "127.0.0.1:0"]);
     command.args(["--access-log", "off", "-f"]).arg(file).arg("--data").arg(folder.join("data"));
     let mut gateway =
-        command.env("NO_COLOR", "1").stderr(Stdio::piped()).stdout(Stdio::null()).spawn().expect("it starts");
-    let said = gateway.stderr.take().expect("it is piped");
+        command.env("NO_COLOR", "1").stderr(Stdio::piped()).stdout(Stdio::null()).spawn().expect("tollgate starts");
+    let said = gateway.stderr.take().expect("stderr is piped");
     let announced = BufReader::new(said).lines().map_while(Result::ok).find_map(|line| {
         line.split_once("clients on http://").and_then(|(_, address)| address.trim().parse().ok())
     });
-    (gateway, announced.expect("it says where it listens"))
+    (gateway, announced.expect("tollgate logs its listen address"))
 }
 
-/// One connection, and one session on it.
+/// One connection with one MCP session.
 struct Client {
     stream: BufReader<TcpStream>,
     call: Vec<u8>,
@@ -86,8 +86,8 @@ struct Client {
 
 impl Client {
     fn new(address: SocketAddr, tool: &str) -> Self {
-        let stream = TcpStream::connect(address).expect("somebody listens");
-        stream.set_nodelay(true).expect("it is TCP");
+        let stream = TcpStream::connect(address).expect("the server accepts connections");
+        stream.set_nodelay(true).expect("TCP_NODELAY is set");
         let mut client = Self { stream: BufReader::new(stream), call: Vec::new() };
         let hello = r#"{"jsonrpc":"2.0","id":1,"method":"initialize","params":{"protocolVersion":"2025-11-25","capabilities":{},"clientInfo":{"name":"bench","version":"1"}}}"#;
         let session = client.ask(&request(hello, "")).unwrap_or_default();
@@ -106,12 +106,12 @@ impl Client {
         took
     }
 
-    /// Sends it, reads the whole answer, and gives the session that it names.
+    /// Sends a request, reads the full response, and returns its session id.
     fn ask(&mut self, request: &[u8]) -> Option<String> {
-        self.stream.get_mut().write_all(request).expect("it is open");
-        let (length, session) = head(&mut self.stream).expect("there is an answer");
+        self.stream.get_mut().write_all(request).expect("the connection is open");
+        let (length, session) = head(&mut self.stream).expect("a response arrives");
         let mut body = vec![0; length];
-        self.stream.read_exact(&mut body).expect("the answer is whole");
+        self.stream.read_exact(&mut body).expect("the response is complete");
         assert!(body.windows(8).any(|part| part == b"\"result\""), "{}", String::from_utf8_lossy(&body));
         session
     }
@@ -123,7 +123,7 @@ fn request(body: &str, session: &str) -> Vec<u8> {
     format!("{head}\r\n{session}content-length: {}\r\n\r\n{body}", body.len()).into_bytes()
 }
 
-/// The length of what follows, and the session.
+/// Reads a message's headers, and returns the content length and the session id.
 fn head(stream: &mut impl BufRead) -> Option<(usize, Option<String>)> {
     let (mut length, mut session, mut line) = (0, None, String::new());
     loop {
@@ -145,7 +145,7 @@ fn head(stream: &mut impl BufRead) -> Option<(usize, Option<String>)> {
     }
 }
 
-/// The server's side of a connection.
+/// Serves one connection as the MCP server.
 fn answer(stream: TcpStream) {
     let _it_is_tcp = stream.set_nodelay(true);
     let mut stream = BufReader::new(stream);

@@ -1,5 +1,5 @@
-//! The measure of all things here, a role of the benchmark's own binary: the least that a proxy on hyper can do. A
-//! server, a pooled client, TCP_NODELAY on both sides, bodies streamed; no routing, no metering, no log, no time-outs.
+//! The baseline: a minimal proxy on hyper, run as a role of the benchmark binary. It has a pooled client, TCP_NODELAY
+//! on both sides and streamed bodies, but no routing, metering, logging or timeouts.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::net::TcpListener;
 
-/// Serves until the process ends.
+/// Serves until the process exits.
 pub(crate) async fn serve(listener: TcpListener, upstream: SocketAddr) -> Result<(), String> {
     let mut connector = HttpConnector::new();
     connector.set_nodelay(true);
@@ -42,6 +42,6 @@ fn directed(mut request: Request<Incoming>, authority: &Authority) -> Request<In
     parts.scheme = Some(Scheme::HTTP);
     parts.authority = Some(authority.clone());
     *request.uri_mut() =
-        Uri::from_parts(parts).expect("a server's request has a path, and the rest is given");
+        Uri::from_parts(parts).expect("the URI has a scheme, an authority and a path");
     request
 }

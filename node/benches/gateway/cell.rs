@@ -1,4 +1,4 @@
-//! Figures of one setting, for every target and round, and what is said of them: medians, ratios, differences.
+//! The results of one load setting for all targets and rounds, with medians, ratios and differences.
 
 use std::collections::BTreeMap;
 
@@ -6,14 +6,14 @@ use crate::load::Outcome;
 use crate::measure::{count, median, micros, percentile};
 use crate::targets::Kind;
 
-/// What is measured of a target. Times are in microseconds.
+/// A measured quantity. Times are in microseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Metric {
-    /// Exchanges.
+    /// Completed requests per second.
     PerSecond,
-    /// CPU of the proxy's process for an exchange.
+    /// CPU time of the proxy process per request.
     Cpu,
-    /// The same for a chunk of a stream.
+    /// CPU time of the proxy process per stream chunk.
     ChunkCpu,
     WholeP50,
     WholeP99,
@@ -26,7 +26,7 @@ pub(crate) enum Metric {
 /// One measurement of one target.
 pub(crate) type Sample = BTreeMap<Metric, f64>;
 
-/// What an outcome says.
+/// Computes the metrics of one measurement.
 pub(crate) fn sample(mut outcome: Outcome) -> Sample {
     let per = |parts: usize| {
         let cpu = outcome.cpu.map(micros);
@@ -46,18 +46,18 @@ pub(crate) fn sample(mut outcome: Outcome) -> Sample {
     figures.into_iter().filter_map(|(metric, figure)| Some((metric, figure?))).collect()
 }
 
-/// One setting: all targets under the same load.
+/// The results of all targets under the same load.
 pub(crate) struct Cell {
     pub(crate) title: String,
     pub(crate) rows: Vec<Row>,
 }
 
-/// One target in it.
+/// The results of one target.
 pub(crate) struct Row {
     pub(crate) kind: Kind,
-    /// One a round, in order.
+    /// One sample per round, in order.
     pub(crate) samples: Vec<Sample>,
-    /// Why there are no more.
+    /// The error that stopped the measurement, if any.
     pub(crate) failure: Option<String>,
 }
 
@@ -67,12 +67,12 @@ impl Cell {
         median(self.samples(kind).iter().filter_map(|sample| sample.get(&metric).copied()).collect())
     }
 
-    /// The median of the ratios to the bare proxy within a round, so that a slow drift of the machine falls out.
+    /// The median of the per-round ratios to the bare proxy, which cancels out slow changes in machine speed.
     pub(crate) fn of_bare(&self, kind: Kind, metric: Metric) -> Option<f64> {
         self.against(kind, Kind::Bare, metric, |own, bare| own / bare)
     }
 
-    /// The median of the differences to the provider itself within a round.
+    /// The median of the per-round differences from direct requests to the provider.
     pub(crate) fn added(&self, kind: Kind, metric: Metric) -> Option<f64> {
         self.against(kind, Kind::Direct, metric, |own, direct| own - direct)
     }

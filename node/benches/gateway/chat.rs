@@ -1,5 +1,5 @@
-//! What the two ends say to each other: chat completions in OpenAI's dialect. How the upstream behaves is told by the
-//! model's name, the one thing that every proxy carries to it unchanged.
+//! The benchmark's traffic: OpenAI chat completion requests and responses. The model name selects the upstream's
+//! behaviour, because every proxy forwards it unchanged.
 
 use std::net::SocketAddr;
 use std::time::{Duration, SystemTime};
@@ -7,25 +7,25 @@ use std::time::{Duration, SystemTime};
 /// Text chunks of a stream, before the finish, usage and `[DONE]` events.
 pub(crate) const CHUNKS: usize = 20;
 
-/// What ends a stream.
+/// The last event of a stream.
 pub(crate) const STREAM_END: &[u8] = b"data: [DONE]";
 
 const KILOBYTE: usize = 1024;
 
-/// A way in which the upstream answers.
+/// A model name, which selects the upstream's response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Model {
-    /// About 250 bytes, at once.
+    /// A non-streamed response of about 250 bytes.
     Small,
-    /// 64 KB, at once.
+    /// A non-streamed response of 64 KB.
     Large,
-    /// A stream, as fast as it goes.
+    /// A stream without pauses.
     Stream,
     /// A stream with a chunk every 10 ms.
     Paced10,
-    /// A stream with a chunk every 50 ms, about what a person sees.
+    /// A stream with a chunk every 50 ms, which is typical for interactive use.
     Paced50,
-    /// One chunk, then silence until the client goes away.
+    /// One chunk, then nothing until the client disconnects.
     Idle,
 }
 
@@ -48,7 +48,7 @@ impl Model {
         Self::ALL.into_iter().find(|model| model.name().as_bytes() == name)
     }
 
-    /// Between two chunks.
+    /// The interval between chunks.
     pub(crate) fn gap(self) -> Duration {
         match self {
             Self::Small | Self::Large | Self::Stream | Self::Idle => Duration::ZERO,
@@ -65,8 +65,8 @@ impl Model {
     }
 }
 
-/// A whole request whose body has about so many KB, ready to be sent to a proxy at `address`. It has the headers that
-/// an SDK sends, asks a stream for usage as a metering gateway would, and says things that must be passed on untouched.
+/// Builds an HTTP request for a proxy at `address`, with a body of about `kilobytes` KB. It has the headers that an SDK
+/// sends and fields that must be forwarded unchanged. A streaming request asks for usage, as a metering gateway would.
 pub(crate) fn request(address: SocketAddr, model: Model, kilobytes: usize) -> Vec<u8> {
     let options =
         if model.streams() { "\"stream\":true,\"stream_options\":{\"include_usage\":true}," } else { "" };
@@ -87,7 +87,7 @@ pub(crate) fn request(address: SocketAddr, model: Model, kilobytes: usize) -> Ve
     .into_bytes()
 }
 
-/// A whole answer of one piece.
+/// A complete, non-streamed HTTP response.
 pub(crate) fn answer(model: Model) -> Vec<u8> {
     let body = answer_body(model);
     format!(
@@ -97,7 +97,7 @@ pub(crate) fn answer(model: Model) -> Vec<u8> {
     .into_bytes()
 }
 
-/// Its body, which a proxy must leave as it is.
+/// The response body, which a proxy must not change.
 pub(crate) fn answer_body(model: Model) -> String {
     let content = match model {
         Model::Large => prose(64 * KILOBYTE),
@@ -112,12 +112,12 @@ pub(crate) fn answer_body(model: Model) -> String {
 
 const USAGE: &str = "\"usage\":{\"prompt_tokens\":10,\"completion_tokens\":20,\"total_tokens\":30}";
 
-/// The head of a streamed answer.
+/// The status line and headers of a streamed response.
 pub(crate) const STREAM_HEAD: &[u8] =
     b"HTTP/1.1 200 OK\r\ncontent-type: text/event-stream\r\ncache-control: no-cache\r\n\
       transfer-encoding: chunked\r\n\r\n";
 
-/// Appends one event with the time at which it is sent as its text, framed as one HTTP chunk.
+/// Appends one event as an HTTP chunk. The event's text is the current time.
 pub(crate) fn push_event(out: &mut Vec<u8>) {
     let event = format!(
         "data: {{{EVENT_START},\"choices\":[{{\"index\":0,\"delta\":{{\"role\":\"assistant\",\"content\":\"{} \"}},\
@@ -147,7 +147,7 @@ fn push_chunk(out: &mut Vec<u8>, data: &[u8]) {
     out.extend_from_slice(b"\r\n");
 }
 
-/// When an event was sent, if it is one of those that carry text.
+/// Returns the time at which a text event was sent, or `None` for other events.
 pub(crate) fn sent_us(event: &[u8]) -> Option<u64> {
     const MARK: &[u8] = b"\"content\":\"";
     let at = super::wire::find(event, MARK)? + MARK.len();
@@ -155,14 +155,14 @@ pub(crate) fn sent_us(event: &[u8]) -> Option<u64> {
     std::str::from_utf8(digits).ok()?.parse().ok()
 }
 
-/// The wall clock, in microseconds: both ends run on one machine, and a monotonic clock of the standard library can't
-/// be compared between processes.
+/// The wall-clock time in microseconds. Both ends run on one machine, and `Instant` cannot be compared between
+/// processes.
 pub(crate) fn now_us() -> u64 {
     let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
     u64::try_from(since.unwrap_or_default().as_micros()).unwrap_or(u64::MAX)
 }
 
-/// Text that looks like text, with the escapes that real prompts are full of.
+/// Filler text with JSON escapes, which are common in real prompts.
 fn prose(length: usize) -> String {
     const LINE: &str = "The quick brown fox said \\\"how do you do\\\" to the lazy dog, and went on.\\n";
     let mut text = LINE.repeat(length / LINE.len());

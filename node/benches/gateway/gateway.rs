@@ -1,5 +1,5 @@
-//! Tollgate as its users run it: the release binary, manifests in a folder, routing by model, a credential for the
-//! provider, metering, metrics, and the access log in a file.
+//! Runs Tollgate as in production: the release binary, a manifest directory, routing by model, a provider credential,
+//! metering, metrics and an access log file.
 
 use std::fmt::Write as _;
 use std::net::SocketAddr;
@@ -10,21 +10,21 @@ use crate::chat::Model;
 use crate::process::free_address;
 use crate::targets::Starter;
 
-/// Measures another binary than the one that cargo built beside this.
+/// Names a binary to measure instead of the one that Cargo built.
 const BINARY_VARIABLE: &str = "TOLLGATE_BENCH_GATEWAY";
 
 const ACCESS_LOG: &str = "tollgate-access.log";
 
-/// The program to measure.
+/// Returns the binary to measure.
 pub(crate) fn binary() -> Result<PathBuf, String> {
     let given = std::env::var_os(BINARY_VARIABLE).map(PathBuf::from);
     let built = option_env!("CARGO_BIN_EXE_tollgate").map(PathBuf::from);
     let path =
-        given.or(built).ok_or_else(|| format!("cargo built none, and {BINARY_VARIABLE} is not set"))?;
+        given.or(built).ok_or_else(|| format!("cargo built no binary, and {BINARY_VARIABLE} is not set"))?;
     if path.is_file() { Ok(path) } else { Err(format!("{} is not a file", path.display())) }
 }
 
-/// The command that runs it at `address`, with its manifests written.
+/// Writes the manifests and returns the command that runs Tollgate at `address`.
 pub(crate) fn command(binary: &Path, address: SocketAddr, starter: &Starter) -> Result<Command, String> {
     let manifests = starter.folder.join("manifests");
     let file = manifests.join("bench.yaml");
@@ -39,19 +39,19 @@ pub(crate) fn command(binary: &Path, address: SocketAddr, starter: &Starter) -> 
     Ok(command)
 }
 
-/// Forgets what the access log has, and says how much that was: a long run would fill the disk with it.
+/// Truncates the access log, which would fill the disk in a long run. Returns its previous size in bytes.
 pub(crate) fn empty_access_log(starter: &Starter) -> usize {
     let path = starter.folder.join(ACCESS_LOG);
     let Ok(file) = std::fs::OpenOptions::new().write(true).open(path) else {
         return 0;
     };
     let length = file.metadata().map_or(0, |metadata| metadata.len());
-    // The gateway appends, so that its next line goes to the new end. Where emptying fails, the run still counts.
+    // The gateway appends, so it continues at the new end. A failure to truncate does not invalidate the run.
     let _emptied = file.set_len(0);
     usize::try_from(length).unwrap_or(usize::MAX)
 }
 
-/// Routes of every model to the provider.
+/// A manifest that routes every model to the provider.
 pub(crate) fn manifest(upstream: SocketAddr) -> String {
     let mut text = format!(
         "{OWN}\
@@ -71,7 +71,7 @@ pub(crate) fn manifest(upstream: SocketAddr) -> String {
     text
 }
 
-/// What needs no figures.
+/// The resources that have no parameters.
 const OWN: &str = "\
 apiVersion: gateway.networking.k8s.io/v1
 kind: GatewayClass

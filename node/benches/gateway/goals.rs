@@ -1,12 +1,12 @@
-//! What Tollgate is to reach on traffic of one dialect, and whether it did in this run. Nothing here fails a build: a
-//! shared machine says too little for that.
+//! Performance goals for traffic that needs no dialect translation, and whether this run met them. A missed goal does
+//! not fail the build, because results on a shared machine are too noisy.
 
 use crate::cell::{Cell, Metric};
 use crate::idle::{Held, Idle};
 use crate::measure::Memory;
 use crate::targets::Kind;
 
-/// Everything that was measured; what was not is empty.
+/// All results of a run. Parts that did not run are empty.
 #[derive(Default)]
 pub(crate) struct Results {
     pub(crate) plain: Vec<Cell>,
@@ -16,14 +16,14 @@ pub(crate) struct Results {
     pub(crate) resident: Option<Memory>,
 }
 
-/// What is wanted of one figure.
+/// The goal for one metric.
 struct Goal {
     what: &'static str,
     limit: Limit,
     unit: &'static str,
 }
 
-/// Which side of a limit is good.
+/// A limit and its direction.
 #[derive(Clone, Copy)]
 enum Limit {
     AtLeast(f64),
@@ -31,32 +31,32 @@ enum Limit {
     Under(f64),
 }
 
-/// The worst figure and where it was seen.
+/// The worst value, and the setting in which it was measured.
 struct Worst {
     figure: f64,
     place: String,
-    /// What the bare proxy has there, if the goal is not a ratio to it.
+    /// The bare proxy's value in that setting, unless the goal is a ratio to it.
     bare: Option<f64>,
 }
 
 const REQUESTS: Goal =
-    Goal { what: "requests a second, of bare hyper", limit: Limit::AtLeast(0.6), unit: "x" };
-const CPU: Goal = Goal { what: "CPU a request, of bare hyper", limit: Limit::AtMost(2.0), unit: "x" };
+    Goal { what: "requests per second vs bare hyper", limit: Limit::AtLeast(0.6), unit: "x" };
+const CPU: Goal = Goal { what: "CPU per request vs bare hyper", limit: Limit::AtMost(2.0), unit: "x" };
 const STREAM: Goal =
-    Goal { what: "20 chunks, added to direct (p50)", limit: Limit::AtMost(1.0), unit: " ms" };
+    Goal { what: "added latency of 20 chunks (p50)", limit: Limit::AtMost(1.0), unit: " ms" };
 const CHUNK: Goal =
-    Goal { what: "CPU a chunk, streams without a pause", limit: Limit::AtMost(10.0), unit: " us" };
+    Goal { what: "CPU per chunk, unpaced streams", limit: Limit::AtMost(10.0), unit: " us" };
 const IDLE_STREAM: Goal = Goal { what: "memory of an idle stream", limit: Limit::Under(64.0), unit: " KiB" };
 const RESIDENT: Goal = Goal { what: "resident memory", limit: Limit::Under(40.0), unit: " MiB" };
 
-/// Prints every goal with the worst figure that it is held against.
+/// Prints each goal with the worst measured value.
 pub(crate) fn print(results: &Results) {
-    println!("\ngoals for tollgate, each against its worst figure above");
+    println!("\ngoals for tollgate, each compared with the worst result above");
     for (goal, metric) in [(REQUESTS, Metric::PerSecond), (CPU, Metric::Cpu)] {
         let ratio = |cell: &Cell, kind| cell.of_bare(kind, metric).filter(|_| kind == Kind::Tollgate);
         goal.print(goal.worst(&results.plain, ratio));
     }
-    // Where the machine is not the limit: a lone stream as fast as it goes, and paced ones but for the many at once.
+    // Use only settings that do not saturate the machine: one unpaced stream, and paced streams except the largest.
     let calm = results.bursts.iter().take(1).chain(results.paced.iter().take(2));
     let added_ms = |cell: &Cell, kind| Some(cell.added(kind, Metric::WholeP50)? / 1000.0);
     STREAM.print(STREAM.worst(calm, added_ms));
@@ -85,7 +85,7 @@ fn resident(memory: Memory) -> Worst {
 }
 
 impl Goal {
-    /// `figure` tells one cell's, of a kind of target.
+    /// Finds Tollgate's worst value. `value` returns the value of one target in one comparison.
     fn worst<'a>(
         &self,
         cells: impl IntoIterator<Item = &'a Cell>,

@@ -1,5 +1,5 @@
-//! What a stream costs in memory while nothing happens in it: fresh processes, warmed by a few requests, before and
-//! after so many streams got their first chunk and then wait.
+//! Measures the memory of an idle stream. A fresh process is warmed up with a few requests. Its resident memory is then
+//! compared before and after opening many streams that stall after their first chunk.
 
 use std::time::Duration;
 
@@ -11,19 +11,19 @@ use crate::measure::{Memory, count};
 use crate::targets::{Kind, Starter, Target};
 use crate::wire::Wire;
 
-/// What is lazily made at the first requests is not the streams' doing.
+/// Keeps lazy initialization by the first requests from being attributed to the streams.
 const WARM_UP: Duration = Duration::from_millis(300);
 
-/// After the last stream has begun, and after the warm-up.
+/// The wait before each memory reading.
 const SETTLE: Duration = Duration::from_millis(500);
 
-/// One proxy.
+/// The result for one proxy.
 pub(crate) struct Idle {
     pub(crate) kind: Kind,
     pub(crate) memory: Result<Held, String>,
 }
 
-/// Its memory.
+/// A proxy's resident memory before and after the streams were opened.
 pub(crate) struct Held {
     pub(crate) streams: usize,
     pub(crate) before_kib: f64,
@@ -36,7 +36,7 @@ impl Held {
     }
 }
 
-/// Measures every proxy with so many streams.
+/// Measures each proxy with `streams` idle streams.
 pub(crate) async fn run(starter: &Starter, streams: usize) -> Vec<Idle> {
     eprintln!("… {streams} idle streams"); // Progress, kept out of the report.
     let mut all = Vec::new();
@@ -49,7 +49,7 @@ pub(crate) async fn run(starter: &Starter, streams: usize) -> Vec<Idle> {
 
 async fn measure(starter: &Starter, kind: Kind, streams: usize) -> Result<Held, String> {
     let target = starter.start(kind).await?;
-    let pid = target.pid().ok_or("no process of its own")?;
+    let pid = target.pid().ok_or("the target has no proxy process")?;
     warm(&target).await?;
     sleep(SETTLE).await;
     let before = Memory::of(pid)?;
@@ -60,7 +60,7 @@ async fn measure(starter: &Starter, kind: Kind, streams: usize) -> Result<Held, 
         wire.send(&request).await?;
         let mut body = succeeded(&mut wire).await?;
         if wire.piece(&mut body).await?.is_none() {
-            return Err("expected a stream that goes on, got its end".to_owned());
+            return Err("the stream ended before its first chunk".to_owned());
         }
         open.push(wire);
     }

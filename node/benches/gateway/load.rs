@@ -1,6 +1,6 @@
-//! The load: so many connections, each with one request in flight, the next as soon as the answer is there (a closed
-//! loop). Every answer is checked: its status, the length of its body, the chunks of a stream and its end. What differs
-//! from the provider's answer ends the measurement with a reason, so that no figure is of a proxy that failed.
+//! A closed-loop load generator: each connection has one request in flight and sends the next when the response is
+//! complete. It checks each response's status and body length, or a stream's chunk count and final event. Any mismatch
+//! stops the measurement with an error, so that a failing proxy gets no result.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -14,61 +14,61 @@ use crate::chat::{self, CHUNKS, STREAM_END};
 use crate::measure::{Cpu, micros};
 use crate::wire::{Wire, find};
 
-/// After the window, what is still running gets this long.
+/// The time that in-flight requests get to finish after the window.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// Connections begin so far apart in the order of requests.
+/// The distance between the connections' starting positions in `Plan::order`.
 const APART: usize = 997;
 
-/// One measurement of one target.
+/// The load for one measurement of one target.
 pub(crate) struct Plan {
-    /// Connections are spread over these.
+    /// Connections are distributed over these addresses.
     pub(crate) addresses: Vec<SocketAddr>,
     pub(crate) requests: Vec<Vec<u8>>,
-    /// In which order a connection sends them, again and again; each begins elsewhere in it.
+    /// Indexes into `requests`. Each connection cycles through them from a different starting position.
     pub(crate) order: Vec<usize>,
     pub(crate) expect: Expect,
     pub(crate) connections: usize,
-    /// Connections start evenly spread over this time, so that paced streams don't all move at once.
+    /// Connection starts are spread evenly over this time, so that paced streams are not synchronized.
     pub(crate) spread: Duration,
-    /// A connection begins a request so often, or later where the one before it took longer; none: as soon as that is over.
+    /// The minimum interval between the starts of two requests on a connection. `None` sends them back to back.
     pub(crate) every: Option<Duration>,
-    /// Before the window.
+    /// The time under load before the measurement window opens.
     pub(crate) warm_up: Duration,
     pub(crate) window: Duration,
 }
 
-/// What a right answer is.
+/// The expected response.
 #[derive(Clone, Copy)]
 pub(crate) enum Expect {
     Body { bytes: usize },
     Stream,
 }
 
-/// What happened in the window.
+/// The results of one measurement window.
 #[derive(Default)]
 pub(crate) struct Outcome {
     pub(crate) window: Duration,
-    /// Exchanges that ended in it.
+    /// Requests that completed in the window.
     pub(crate) finished: usize,
-    /// Of streams, that arrived in it.
+    /// Stream chunks that arrived in the window.
     pub(crate) chunks: usize,
-    /// Of the process asked for.
+    /// The CPU time of the measured processes.
     pub(crate) cpu: Option<Duration>,
-    /// From the request's first byte to the answer's last.
+    /// Time from the first request byte to the last response byte.
     pub(crate) whole_us: Vec<f64>,
-    /// To the body's first byte.
+    /// Time to the first byte of the response body.
     pub(crate) first_byte_us: Vec<f64>,
-    /// From when the provider sent a chunk to when it was here.
+    /// Time from the provider sending a chunk to the client receiving it.
     pub(crate) delay_us: Vec<f64>,
 }
 
-/// What the clients of one measurement share. It begins with the warm-up.
+/// State that the clients of one measurement share. Both flags are false during the warm-up.
 #[derive(Default)]
 struct Stage {
     /// The window is open.
     measuring: AtomicBool,
-    /// The window was open.
+    /// The window has closed.
     over: AtomicBool,
     finished: AtomicUsize,
     chunks: AtomicUsize,
@@ -84,7 +84,7 @@ impl Stage {
     }
 }
 
-/// Loads a target, and measures the CPU time of `processes` in the same window.
+/// Runs the load, and measures the CPU time of `processes` in the same window.
 pub(crate) async fn run(plan: Plan, processes: &[u32]) -> Result<Outcome, String> {
     let plan = Arc::new(plan);
     let stage = Arc::new(Stage::default());
@@ -97,10 +97,10 @@ pub(crate) async fn run(plan: Plan, processes: &[u32]) -> Result<Outcome, String
     let mut outcome = measure(&plan, &stage, processes).await?;
     loop {
         let ended = timeout(PATIENCE, clients.join_next()).await;
-        match ended.map_err(|_| format!("no answer within {} s", PATIENCE.as_secs()))? {
+        match ended.map_err(|_| format!("no response within {} s", PATIENCE.as_secs()))? {
             None => break,
             Some(client) => {
-                let part = client.map_err(|error| format!("a client of the load: {error}"))??;
+                let part = client.map_err(|error| format!("a load client failed: {error}"))??;
                 outcome.whole_us.extend(part.whole_us);
                 outcome.first_byte_us.extend(part.first_byte_us);
                 outcome.delay_us.extend(part.delay_us);
@@ -108,7 +108,7 @@ pub(crate) async fn run(plan: Plan, processes: &[u32]) -> Result<Outcome, String
         }
     }
     if outcome.finished == 0 {
-        return Err(format!("nothing was finished within {} ms", outcome.window.as_millis()));
+        return Err(format!("no request completed within {} ms", outcome.window.as_millis()));
     }
     Ok(outcome)
 }
@@ -188,11 +188,11 @@ async fn read_body(wire: &mut Wire, expected: usize) -> Result<(), String> {
     if count == expected {
         Ok(())
     } else {
-        Err(format!("expected an answer of {expected} bytes, as the provider sent it, got {count}"))
+        Err(format!("expected the provider's response of {expected} bytes, got {count}"))
     }
 }
 
-/// False if the measurement was over before the stream.
+/// Returns false if the measurement ended before the stream did.
 async fn read_stream(
     wire: &mut Wire,
     stage: &Stage,
@@ -215,9 +215,9 @@ async fn read_stream(
         }
     }
     if events.chunks != CHUNKS || !events.ended {
-        let end = if events.ended { "its end" } else { "no end" };
+        let end = if events.ended { "[DONE]" } else { "no [DONE]" };
         return Err(format!(
-            "expected a stream of {CHUNKS} chunks and its end, got {} and {end}",
+            "expected a stream of {CHUNKS} chunks and [DONE], got {} and {end}",
             events.chunks
         ));
     }
@@ -227,9 +227,9 @@ async fn read_stream(
     Ok(true)
 }
 
-/// Reads the head of an answer that must be a success.
+/// Reads the response headers, and fails unless the status is 200.
 pub(crate) async fn succeeded(wire: &mut Wire) -> Result<crate::wire::Body, String> {
-    let head = wire.head().await?.ok_or("expected an answer, got the end of the connection")?;
+    let head = wire.head().await?.ok_or("the connection closed before a response")?;
     let mut body = head.body;
     if head.status == 200 {
         return Ok(body);
@@ -242,7 +242,7 @@ pub(crate) async fn succeeded(wire: &mut Wire) -> Result<crate::wire::Body, Stri
     Err(format!("expected status 200, got {}: {}", head.status, text.trim_end()))
 }
 
-/// Server-sent events, cut anywhere.
+/// An incremental parser for server-sent events.
 #[derive(Default)]
 struct Events {
     unfinished: Vec<u8>,

@@ -1,16 +1,16 @@
-//! What the kernel tells of a process, and what a list of figures tells. Everything is read from `/proc`.
+//! Process statistics from `/proc`, and percentiles and medians of samples.
 
 use std::time::Duration;
 
-/// `USER_HZ`: what `/proc/PID/stat` counts in, on every Linux that Rust's tier-1 targets know.
+/// `USER_HZ`, the time unit of `/proc/PID/stat` on all tier-1 Linux targets of Rust.
 const TICK: Duration = Duration::from_millis(10);
 
-/// CPU time that a process has used: user and system, all threads.
+/// The user and system CPU time of all threads of a process.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Cpu {
-    /// To a tick, with the threads that have ended.
+    /// Tick resolution, including threads that have exited.
     coarse: Duration,
-    /// To the scheduler's nanosecond, of the threads that live; where the kernel counts it.
+    /// Nanosecond resolution, for live threads only. `None` if the kernel has no scheduler statistics.
     fine: Option<Duration>,
 }
 
@@ -19,7 +19,7 @@ impl Cpu {
         Ok(Self { coarse: coarse(pid)?, fine: fine(pid) })
     }
 
-    /// What was used since. The fine figure, unless a thread ended and took its part of it away.
+    /// The CPU time used since `before`. Prefers `fine`, unless a thread has exited and its time is missing from it.
     pub(crate) fn since(self, before: Self) -> Duration {
         let coarse = self.coarse.saturating_sub(before.coarse);
         let fine = self.fine.zip(before.fine).map(|(now, then)| now.saturating_sub(then));
@@ -33,7 +33,7 @@ impl Cpu {
 fn coarse(pid: u32) -> Result<Duration, String> {
     let path = format!("/proc/{pid}/stat");
     let text = std::fs::read_to_string(&path).map_err(|error| format!("{path}: {error}"))?;
-    // The name, in parentheses, may hold anything; user and system ticks are the 12th and 13th field after it.
+    // The name in parentheses may contain anything. User and system ticks are the 12th and 13th fields after it.
     let fields = text.rsplit(')').next().unwrap_or_default();
     let ticks: Vec<u32> =
         fields.split_ascii_whitespace().skip(11).take(2).filter_map(|field| field.parse().ok()).collect();
@@ -47,7 +47,7 @@ fn fine(pid: u32) -> Option<Duration> {
     let mut total = Duration::ZERO;
     for thread in std::fs::read_dir(format!("/proc/{pid}/task")).ok()? {
         let path = thread.ok()?.path().join("schedstat");
-        // A thread may end between the two lines above; its time is then missing, which `since` notices.
+        // A thread may exit before its file is read. `since` detects the missing time.
         let Ok(text) = std::fs::read_to_string(path) else {
             continue;
         };
@@ -76,7 +76,7 @@ impl Memory {
     }
 }
 
-/// How many files and sockets this process, and each that it starts, may have open.
+/// The soft limit on open files, which child processes inherit.
 pub(crate) fn open_files_limit() -> usize {
     let text = std::fs::read_to_string("/proc/self/limits").unwrap_or_default();
     let line = text.lines().find_map(|line| line.strip_prefix("Max open files"));
@@ -84,20 +84,20 @@ pub(crate) fn open_files_limit() -> usize {
     soft.parse().unwrap_or(usize::MAX) // `unlimited`
 }
 
-/// How busy the machine is, over one minute.
+/// The one-minute load average.
 pub(crate) fn load_average() -> String {
     let text = std::fs::read_to_string("/proc/loadavg").unwrap_or_default();
     text.split_ascii_whitespace().next().unwrap_or("unknown").to_owned()
 }
 
-/// The value that so many per cent of all are at or under, by nearest rank; sorts. `None` of nothing.
+/// Sorts `values` and returns the nearest-rank percentile, or `None` if there are no values.
 pub(crate) fn percentile(values: &mut [f64], percent: usize) -> Option<f64> {
     values.sort_unstable_by(f64::total_cmp);
     let rank = (values.len() * percent).div_ceil(100);
     values.get(rank.saturating_sub(1)).copied()
 }
 
-/// The middle one, or half-way between the two in the middle.
+/// The median, or `None` if there are no values.
 pub(crate) fn median(mut values: Vec<f64>) -> Option<f64> {
     values.sort_unstable_by(f64::total_cmp);
     let upper = *values.get(values.len() / 2)?;
@@ -105,13 +105,13 @@ pub(crate) fn median(mut values: Vec<f64>) -> Option<f64> {
     Some(f64::midpoint(lower, upper))
 }
 
-/// A count as a number to divide.
-#[expect(clippy::cast_precision_loss, reason = "what is counted here stays far below 2^52")]
+/// Converts a count to `f64`.
+#[expect(clippy::cast_precision_loss, reason = "counts stay far below 2^52")]
 pub(crate) fn count(value: usize) -> f64 {
     value as f64
 }
 
-/// Microseconds, with their fraction.
+/// Converts a duration to fractional microseconds.
 pub(crate) fn micros(duration: Duration) -> f64 {
     duration.as_secs_f64() * 1e6
 }

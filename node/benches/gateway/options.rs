@@ -1,4 +1,4 @@
-//! The command line: as typed, then as needed.
+//! Command-line arguments, and the options that are derived from them.
 
 use std::time::Duration;
 
@@ -7,65 +7,64 @@ use clap::{Parser, ValueEnum};
 use crate::envoy::Wish;
 
 const DESCRIPTION: &str =
-    "Loads Tollgate, a bare hyper proxy, Envoy and the provider itself in turn, and prints the ratios.";
+    "Benchmarks Tollgate against a bare hyper proxy, Envoy and direct requests to the provider.";
 
 const USAGE: &str = "cargo bench -p tollgate --bench gateway -- [OPTIONS]";
 
-/// As typed.
+/// The raw command-line arguments.
 #[derive(Debug, Parser)]
 #[command(about = DESCRIPTION, override_usage = USAGE, after_help = READING)]
 struct Typed {
-    /// Under 40 seconds instead of 4 minutes: one short round, for a first look only
+    /// Run one short round (under 40 seconds instead of 4 minutes), for rough results only
     #[arg(long)]
     quick: bool,
 
-    /// Only these parts
+    /// Run only these parts
     #[arg(long, value_delimiter = ',', value_name = "PART,…")]
     only: Vec<Part>,
 
-    /// How often each measurement is repeated, targets in turn; medians are printed [default: 3, with --quick 1]
+    /// Rounds per measurement; the report shows medians [default: 3, or 1 with --quick]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..))]
     rounds: Option<u8>,
 
-    /// Makes every measurement so many times as long
+    /// Multiply the duration of each measurement by this factor
     #[arg(long, value_name = "FACTOR", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=100))]
     longer: u32,
 
-    /// Worker threads of the provider and of each proxy
+    /// Worker threads for the provider and for each proxy
     #[arg(long, value_name = "N", default_value_t = 2, value_parser = clap::value_parser!(u16).range(1..))]
     workers: u16,
 
-    /// Leaves Envoy out; nothing is installed
+    /// Do not install or measure Envoy
     #[arg(long)]
     no_envoy: bool,
 
-    /// Given by `cargo bench`; without it nothing runs, so that `cargo test --all-targets` stays fast
+    /// Passed by `cargo bench`. Without it nothing runs, so that `cargo test --all-targets` stays fast
     #[arg(long, hide = true)]
     bench: bool,
 }
 
 const READING: &str = "\
-How to read it: `of bare` is the ratio to the bare hyper proxy, `added` the difference to the provider asked directly,
-each taken within a round and then the median over rounds. `CPU` is that of the proxy's own process: the figure to trust
-on a machine that does other things too. Requests a second are of one machine that the load, the provider and the proxy
-share.
+Reading the report: `vs bare` is the ratio to the bare hyper proxy, and `added` is the difference from direct requests to
+the provider. Both are computed per round, and the median is shown. `CPU` covers only the proxy process, so it is the most
+reliable number on a busy machine. Requests per second are for one machine that the load, the provider and the proxy share.
 
-TOLLGATE_BENCH_GATEWAY and TOLLGATE_BENCH_ENVOY name other binaries than those that cargo and pip provide.";
+Set TOLLGATE_BENCH_GATEWAY or TOLLGATE_BENCH_ENVOY to measure a binary other than the one from cargo or pip.";
 
 /// A part of the benchmark.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Part {
-    /// Requests and answers of one piece
+    /// Non-streamed requests and responses
     Plain,
-    /// Streams of 20 chunks: as fast as they go, and paced
+    /// Streams of 20 chunks, unpaced and paced
     Stream,
-    /// The memory of streams in which nothing happens
+    /// Memory usage of idle streams
     Idle,
-    /// Three nodes that are one cluster: with keys and budgets, and without
+    /// A three-node cluster, with and without API keys and budgets
     Cluster,
 }
 
-/// As needed.
+/// The resolved options.
 pub(crate) struct Options {
     pub(crate) parts: Vec<Part>,
     pub(crate) rounds: usize,
@@ -74,18 +73,18 @@ pub(crate) struct Options {
     pub(crate) times: Times,
 }
 
-/// How long the windows are.
+/// The durations of the measurement windows.
 #[derive(Clone, Copy)]
 pub(crate) struct Times {
     pub(crate) warm_up: Duration,
     pub(crate) plain: Duration,
-    /// Of streams as fast as they go.
+    /// For unpaced streams.
     pub(crate) burst: Duration,
-    /// Of paced streams, which take 0.2 s each.
+    /// For paced streams, which take 0.2 s each.
     pub(crate) paced: Duration,
-    /// Of the many paced streams, which take 1 s each.
+    /// For the largest number of paced streams, which take 1 s each.
     pub(crate) many: Duration,
-    /// Of a cluster, and of what comes before it until its leases are as large as they get.
+    /// For each cluster measurement.
     pub(crate) cluster: Duration,
 }
 
@@ -107,7 +106,7 @@ const QUICK: Times = Times {
     cluster: Duration::from_secs(2),
 };
 
-/// What was asked for; `None` if this is not a run of `cargo bench`.
+/// Parses the command line. Returns `None` unless the program was started by `cargo bench`.
 pub(crate) fn read() -> Option<Options> {
     let typed = Typed::parse();
     if !typed.bench {

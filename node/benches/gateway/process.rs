@@ -1,4 +1,4 @@
-//! Processes that the benchmark starts, and ends again whatever happens: also when it panics or is interrupted.
+//! Child processes of the benchmark. They are always stopped, even after a panic or an interrupt.
 
 use std::fs::File;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
@@ -9,15 +9,15 @@ use std::time::{Duration, Instant};
 use tokio::net::TcpStream;
 use tokio::time::sleep;
 
-/// From its start to its first accepted connection.
+/// The time allowed for a process to start accepting connections.
 const START_LIMIT: Duration = Duration::from_secs(20);
 
-/// From SIGTERM to SIGKILL.
+/// The time between SIGTERM and SIGKILL.
 const STOP_LIMIT: Duration = Duration::from_secs(2);
 
 const POLL: Duration = Duration::from_millis(20);
 
-/// A running process; dropping it ends it.
+/// A running process, which is stopped when dropped.
 pub(crate) struct Process {
     child: Child,
     name: String,
@@ -25,7 +25,7 @@ pub(crate) struct Process {
 }
 
 impl Process {
-    /// Starts it with what it prints going to `<folder>/<name>.log`.
+    /// Starts the command, with its output redirected to `<folder>/<name>.log`.
     pub(crate) fn start(name: &str, command: &mut Command, folder: &Path) -> Result<Self, String> {
         let log = folder.join(format!("{name}.log"));
         let file = |error: std::io::Error| format!("{}: {error}", log.display());
@@ -44,18 +44,18 @@ impl Process {
         self.child.id()
     }
 
-    /// Waits until it accepts connections.
+    /// Waits until the process accepts connections.
     pub(crate) async fn accepts(&mut self, address: SocketAddr) -> Result<(), String> {
         let start = Instant::now();
         while TcpStream::connect(address).await.is_err() {
             let ended = self.child.try_wait().map_err(|error| format!("{}: {error}", self.name))?;
             if let Some(status) = ended {
-                return Err(format!("{} ended with {status}; {}", self.name, self.last_words()));
+                return Err(format!("{} exited with {status}; {}", self.name, self.last_words()));
             }
             if start.elapsed() > START_LIMIT {
                 let limit = START_LIMIT.as_secs();
                 return Err(format!(
-                    "{} does not accept on {address} after {limit} s; {}",
+                    "{} does not accept connections on {address} after {limit} s; {}",
                     self.name,
                     self.last_words()
                 ));
@@ -65,17 +65,17 @@ impl Process {
         Ok(())
     }
 
-    /// The end of what it printed.
+    /// The last lines of the process's output.
     pub(crate) fn last_words(&self) -> String {
         let text = std::fs::read_to_string(&self.log).unwrap_or_default();
         let lines: Vec<&str> = text.lines().collect();
-        format!("it said: {}", lines[lines.len().saturating_sub(8)..].join("\n    "))
+        format!("output: {}", lines[lines.len().saturating_sub(8)..].join("\n    "))
     }
 }
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // The standard library can only kill; a shell's built-in asks first, so that logs are written to the end.
+        // The standard library can only send SIGKILL. Send SIGTERM through the shell first, so that logs are flushed.
         if matches!(self.child.try_wait(), Ok(None)) {
             let ask = format!("kill {}", self.child.id());
             let _asked = Command::new("sh").arg("-c").arg(ask).stderr(Stdio::null()).status();
@@ -92,7 +92,7 @@ impl Drop for Process {
     }
 }
 
-/// A port of loopback that was free a moment ago, for a process that can't tell which one it took.
+/// Returns a loopback address that was just free, for a process that cannot report which port it bound.
 pub(crate) fn free_address() -> Result<SocketAddr, String> {
     let listener =
         TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).map_err(|error| format!("no free port: {error}"))?;

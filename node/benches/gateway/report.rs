@@ -1,9 +1,9 @@
-//! The tables: plain text, the same columns in every run.
+//! Prints the results as plain-text tables, with the same columns in every run.
 
 use crate::cell::{Cell, Metric, Row};
 use crate::idle::Idle;
 
-/// A column: what it shows, of which metric, and how.
+/// A table column: its title, metric and presentation.
 pub(crate) struct Column {
     head: &'static str,
     metric: Metric,
@@ -12,35 +12,35 @@ pub(crate) struct Column {
 
 #[derive(Clone, Copy)]
 enum View {
-    /// As it is.
+    /// The raw value.
     Number,
     /// Microseconds shown as milliseconds.
     Millis,
-    /// Divided by the bare proxy's.
+    /// The ratio to the bare proxy.
     OfBare,
-    /// Milliseconds over the provider's own.
+    /// Milliseconds more than a direct request.
     Added,
 }
 
-/// Of requests and answers of one piece.
+/// Columns for non-streamed requests.
 pub(crate) const PLAIN: &[Column] = &[
     column("req/s", Metric::PerSecond, View::Number),
-    column("of bare", Metric::PerSecond, View::OfBare),
+    column("vs bare", Metric::PerSecond, View::OfBare),
     column("CPU us", Metric::Cpu, View::Number),
-    column("of bare", Metric::Cpu, View::OfBare),
+    column("vs bare", Metric::Cpu, View::OfBare),
     column("p50 ms", Metric::WholeP50, View::Millis),
     column("added", Metric::WholeP50, View::Added),
     column("p99 ms", Metric::WholeP99, View::Millis),
     column("added", Metric::WholeP99, View::Added),
 ];
 
-/// Of streams as fast as they go.
+/// Columns for unpaced streams.
 pub(crate) const BURSTS: &[Column] = &[
     column("streams/s", Metric::PerSecond, View::Number),
-    column("of bare", Metric::PerSecond, View::OfBare),
+    column("vs bare", Metric::PerSecond, View::OfBare),
     column("CPU us", Metric::Cpu, View::Number),
-    column("a chunk", Metric::ChunkCpu, View::Number),
-    column("of bare", Metric::ChunkCpu, View::OfBare),
+    column("per chunk", Metric::ChunkCpu, View::Number),
+    column("vs bare", Metric::ChunkCpu, View::OfBare),
     column("1st byte", Metric::FirstByteP50, View::Millis),
     column("p50 ms", Metric::WholeP50, View::Millis),
     column("added", Metric::WholeP50, View::Added),
@@ -48,7 +48,7 @@ pub(crate) const BURSTS: &[Column] = &[
     column("added", Metric::WholeP99, View::Added),
 ];
 
-/// Of streams as models write them.
+/// Columns for paced streams.
 pub(crate) const PACED: &[Column] = &[
     column("1st p50", Metric::FirstByteP50, View::Millis),
     column("1st p99", Metric::FirstByteP99, View::Millis),
@@ -56,17 +56,17 @@ pub(crate) const PACED: &[Column] = &[
     column("added", Metric::DelayP50, View::Added),
     column("delay p99", Metric::DelayP99, View::Millis),
     column("added", Metric::DelayP99, View::Added),
-    column("whole p50", Metric::WholeP50, View::Millis),
+    column("total p50", Metric::WholeP50, View::Millis),
     column("added", Metric::WholeP50, View::Added),
     column("CPU us/ch", Metric::ChunkCpu, View::Number),
-    column("of bare", Metric::ChunkCpu, View::OfBare),
+    column("vs bare", Metric::ChunkCpu, View::OfBare),
 ];
 
 const fn column(head: &'static str, metric: Metric, view: View) -> Column {
     Column { head, metric, view }
 }
 
-/// Prints one setting.
+/// Prints the table for one load setting.
 pub(crate) fn print_cell(cell: &Cell, columns: &[Column]) {
     println!("\n{}", cell.title);
     print!("  {:<11}", "");
@@ -81,7 +81,7 @@ pub(crate) fn print_cell(cell: &Cell, columns: &[Column]) {
         }
         println!();
         if let Some(reason) = &row.failure {
-            println!("  !!! {} FAILED after {} of its rounds: {reason}", row.kind.name(), row.samples.len());
+            println!("  !!! {} FAILED after {} rounds: {reason}", row.kind.name(), row.samples.len());
         }
     }
 }
@@ -89,7 +89,7 @@ pub(crate) fn print_cell(cell: &Cell, columns: &[Column]) {
 /// Prints the memory of idle streams.
 pub(crate) fn print_idle(rows: &[Idle]) {
     println!("\nmemory of idle streams, each after its first chunk");
-    println!("  {:<11} {:>9} {:>10} {:>10} {:>12}", "", "streams", "before MiB", "after MiB", "KiB a stream");
+    println!("  {:<11} {:>9} {:>10} {:>10} {:>12}", "", "streams", "before MiB", "after MiB", "KiB/stream");
     for row in rows {
         let name = row.kind.name();
         match &row.memory {

@@ -1,5 +1,5 @@
-//! What is measured: settings of the load, run over all targets in turn, round by round, so that whatever else the
-//! machine does hits all of them alike.
+//! The load settings. Each round runs a setting against all targets in turn, so that background activity on the machine
+//! affects them equally.
 
 use std::time::Duration;
 
@@ -12,30 +12,30 @@ use crate::options::Options;
 use crate::report::{self, Column};
 use crate::targets::{Kind, Starter, Target};
 
-/// With how many connections a gateway is said to be resident; beyond, idle streams have a goal of their own.
+/// Resident memory is measured up to this many connections. Beyond that, the goal for idle streams applies.
 const USUAL_CONNECTIONS: usize = 64;
 
-/// As many streams as a gateway must carry.
+/// The number of concurrent streams that a gateway must support.
 pub(crate) const MANY: usize = 1000;
 
-/// Paced streams begin evenly spread over the time that one takes, so that they keep out of each other's way after.
+/// Paced streams start evenly spread over the duration of one stream, so that they stay out of phase.
 const STREAM_GAPS: u32 = 20;
 
-/// Files that a process has open beside its connections.
+/// File descriptors that a process needs besides its connections.
 const OTHER_FILES: usize = 200;
 
-/// Runs settings over the targets, which stay the same processes throughout.
+/// Runs the load settings. The same target processes are used throughout.
 pub(crate) struct Scenarios<'a> {
     pub(crate) options: &'a Options,
     pub(crate) starter: &'a Starter,
     pub(crate) targets: &'a [Target],
-    /// Of Tollgate, the highest seen with a usual number of connections.
+    /// Tollgate's memory, including its peak, with up to `USUAL_CONNECTIONS` connections.
     pub(crate) resident: Option<Memory>,
-    /// Bytes that Tollgate's access log got; `None` as long as it was not loaded.
+    /// Bytes written to Tollgate's access log. `None` until Tollgate has been measured.
     pub(crate) logged: Option<usize>,
 }
 
-/// The load of one setting.
+/// One load setting.
 struct Setting {
     title: String,
     model: Model,
@@ -45,12 +45,12 @@ struct Setting {
 }
 
 impl Scenarios<'_> {
-    /// Requests and answers of one piece.
+    /// Measures non-streamed requests.
     pub(crate) async fn plain(&mut self) -> Vec<Cell> {
         let shapes = [
-            ("1 KB request, small answer", Model::Small, 1, &[1, 16, 64][..]),
-            ("64 KB request, small answer", Model::Small, 64, &[1, 16, 64]),
-            ("1 KB request, 64 KB answer", Model::Large, 1, &[16]),
+            ("1 KB request, small response", Model::Small, 1, &[1, 16, 64][..]),
+            ("64 KB request, small response", Model::Small, 64, &[1, 16, 64]),
+            ("1 KB request, 64 KB response", Model::Large, 1, &[16]),
         ];
         let window = self.options.times.plain;
         let mut cells = Vec::new();
@@ -64,7 +64,7 @@ impl Scenarios<'_> {
         cells
     }
 
-    /// Streams as fast as they go.
+    /// Measures unpaced streams.
     pub(crate) async fn bursts(&mut self) -> Vec<Cell> {
         let window = self.options.times.burst;
         let mut cells = Vec::new();
@@ -76,7 +76,7 @@ impl Scenarios<'_> {
         cells
     }
 
-    /// Streams as models write them.
+    /// Measures streams that are paced like a real model's output.
     pub(crate) async fn paced(&mut self) -> Vec<Cell> {
         let times = self.options.times;
         let settings = [
@@ -94,7 +94,7 @@ impl Scenarios<'_> {
         cells
     }
 
-    /// Measures one setting, and prints it at once: a run that is interrupted was not for nothing.
+    /// Measures one setting and prints it immediately, so that an interrupted run still gives results.
     async fn cell(&mut self, setting: Setting, columns: &[Column]) -> Cell {
         eprintln!("… {}", setting.title); // Progress, kept out of the report.
         let fresh = |target: &Target| Row { kind: target.kind, samples: Vec::new(), failure: None };
@@ -147,7 +147,7 @@ fn plan(setting: &Setting, target: &Target, options: &Options) -> Plan {
     }
 }
 
-/// A proxy has two connections open for each stream.
+/// Returns how many streams the open file limit allows, up to `MANY_STREAMS`. A proxy needs two connections per stream.
 pub(crate) fn streams_that_fit() -> usize {
     let limit = open_files_limit();
     let fit = limit.saturating_sub(OTHER_FILES) / 2;

@@ -1,4 +1,4 @@
-//! What is measured: the provider itself, and the proxies before it, each a process of its own on loopback.
+//! The benchmark targets: the provider, and the proxies in front of it. Each is a separate process on loopback.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -8,12 +8,12 @@ use crate::options::Options;
 use crate::process::{Process, free_address};
 use crate::{envoy, gateway};
 
-/// Who answers.
+/// The kind of target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
-    /// The provider, with nothing before it.
+    /// The provider without a proxy.
     Direct,
-    /// The least that a proxy on hyper can do.
+    /// A minimal proxy on hyper.
     Bare,
     Tollgate,
     Envoy,
@@ -30,11 +30,11 @@ impl Kind {
     }
 }
 
-/// One that runs.
+/// A running target.
 pub(crate) struct Target {
     pub(crate) kind: Kind,
     pub(crate) address: SocketAddr,
-    /// Of a proxy.
+    /// The proxy process. `None` for `Direct`.
     pub(crate) process: Option<Process>,
 }
 
@@ -44,7 +44,7 @@ impl Target {
     }
 }
 
-/// Starts targets, all before the same upstream.
+/// Starts targets, which all use the same upstream.
 pub(crate) struct Starter {
     pub(crate) upstream: SocketAddr,
     pub(crate) folder: PathBuf,
@@ -55,7 +55,7 @@ pub(crate) struct Starter {
 }
 
 impl Starter {
-    /// Starts the upstream, and says loudly which targets there will not be.
+    /// Starts the upstream, and prints a warning for each target that is unavailable.
     pub(crate) async fn new(options: &Options, folder: &Path) -> Result<Self, String> {
         let gateway = gateway::binary().map_err(|reason| skipped("tollgate", &reason)).ok();
         let envoy = envoy::binary(options.envoy).map_err(|reason| skipped("envoy", &reason)).ok();
@@ -73,7 +73,7 @@ impl Starter {
         })
     }
 
-    /// Every target that can be had.
+    /// Returns the available targets.
     pub(crate) fn kinds(&self) -> Vec<Kind> {
         let mut kinds = vec![Kind::Direct, Kind::Bare];
         kinds.extend(self.gateway.as_ref().map(|_| Kind::Tollgate));
@@ -81,7 +81,7 @@ impl Starter {
         kinds
     }
 
-    /// A fresh one, which accepts connections.
+    /// Starts a new target and waits until it accepts connections.
     pub(crate) async fn start(&self, kind: Kind) -> Result<Target, String> {
         let address = match kind {
             Kind::Direct => self.upstream,
@@ -95,11 +95,11 @@ impl Starter {
                 Some(command)
             }
             Kind::Tollgate => {
-                let binary = self.gateway.as_deref().ok_or("no tollgate")?;
+                let binary = self.gateway.as_deref().ok_or("the tollgate binary was not found")?;
                 Some(gateway::command(binary, address, self)?)
             }
             Kind::Envoy => {
-                let binary = self.envoy.as_deref().ok_or("no envoy")?;
+                let binary = self.envoy.as_deref().ok_or("the envoy binary was not found")?;
                 let mut command = envoy::command(binary, address, self)?;
                 command.arg("--concurrency").arg(self.workers.to_string());
                 Some(command)
@@ -115,20 +115,20 @@ impl Starter {
     }
 }
 
-/// This binary in another part.
+/// Returns the command that runs this binary in another role.
 fn role(name: &str, address: SocketAddr) -> Result<Command, String> {
-    let this = std::env::current_exe().map_err(|error| format!("this program's own path: {error}"))?;
+    let this = std::env::current_exe().map_err(|error| format!("cannot find this executable: {error}"))?;
     let mut command = Command::new(this);
     command.arg(name).arg(address.to_string());
     Ok(command)
 }
 
-/// As many threads of work for everybody; tokio's runtimes read this.
+/// Sets the number of Tokio worker threads, so that all processes have the same number.
 pub(crate) fn threads(command: &mut Command, workers: usize) -> &mut Command {
     command.env("TOKIO_WORKER_THREADS", workers.to_string())
 }
 
-/// A table without one of its rows should not go unnoticed.
+/// Prints a warning, so that a missing table row is noticed.
 pub(crate) fn skipped(name: &str, reason: &str) {
     println!("!!! {name} is NOT measured: {reason}");
 }

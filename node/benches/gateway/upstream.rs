@@ -1,5 +1,5 @@
-//! The provider at the far end, a role of the benchmark's own binary: answers chat completions from memory as the
-//! model's name asks. Written by hand on sockets, so that it takes as little of the machine as can be.
+//! The mock provider, run as a role of the benchmark binary. It serves chat completions from memory, selected by model
+//! name. It uses raw sockets to keep its CPU usage low.
 
 use std::sync::Arc;
 
@@ -9,23 +9,23 @@ use tokio::time::{Instant, sleep_until};
 use crate::chat::{self, Model};
 use crate::wire::{Wire, find};
 
-/// More than the proxies add in front of the model's name, which is at the start of the body.
+/// The model name is at the start of the body. This leaves room for anything that a proxy inserts before it.
 const OPENING_BYTES: usize = 512;
 
-/// Answers made once.
+/// Prebuilt responses.
 struct Answers {
     small: Vec<u8>,
     large: Vec<u8>,
 }
 
-/// Serves until the process ends.
+/// Serves until the process exits.
 pub(crate) async fn serve(listener: TcpListener) -> Result<(), String> {
     let answers = Arc::new(Answers { small: chat::answer(Model::Small), large: chat::answer(Model::Large) });
     loop {
         let (stream, _peer) = listener.accept().await.map_err(|error| format!("accepting: {error}"))?;
         let answers = Arc::clone(&answers);
         tokio::spawn(async move {
-            // A client that goes away in the middle is how a measurement ends, and nothing to tell of.
+            // Clients disconnect mid-response when a measurement ends, so errors are expected.
             let _ended = converse(stream, &answers).await;
         });
     }

@@ -1,6 +1,6 @@
-//! HTTP/1.1 by hand, for both ends of the benchmark: just enough to be right against proxies, and cheap, so that what
-//! is measured is the process in the middle. Shared by the load generator (reads answers) and the upstream (reads
-//! requests). A head must fit the buffer; bodies are handed on in the pieces in which they arrive and never collected.
+//! A minimal HTTP/1.1 parser for the load generator (responses) and the upstream (requests). It is cheap, so that the
+//! benchmark measures the proxy. The headers must fit in the buffer. Body data is returned as it arrives and never
+//! accumulated.
 
 use std::io;
 use std::net::SocketAddr;
@@ -8,10 +8,10 @@ use std::net::SocketAddr;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-/// Holds every head that a proxy may send, and a few pieces of a large body at once.
+/// Large enough for any headers that a proxy sends, and for several reads of a large body.
 const BUFFER_BYTES: usize = 32 * 1024;
 
-/// One connection with what was read from it and not yet used.
+/// A connection and its read buffer.
 pub(crate) struct Wire {
     stream: TcpStream,
     buffer: Box<[u8]>,
@@ -19,23 +19,23 @@ pub(crate) struct Wire {
     end: usize,
 }
 
-/// What a head says that matters here.
+/// The parsed status line and headers of a message.
 pub(crate) struct Head {
-    /// Of an answer; 0 for a request.
+    /// The response status, or 0 for a request.
     pub(crate) status: u16,
     pub(crate) body: Body,
 }
 
-/// How much of a body is still to come.
+/// The state of reading a body.
 pub(crate) enum Body {
     Length(usize),
     /// Before a chunk's size line.
     ChunkSize,
-    /// In a chunk with so many bytes left.
+    /// Inside a chunk, with this many bytes left.
     Chunk(usize),
-    /// After the data of a chunk, before its line end.
+    /// After a chunk's data, before its CRLF.
     ChunkEnd,
-    /// After the last chunk: lines up to an empty one.
+    /// After the last chunk: trailer lines, up to an empty line.
     Trailer,
     Done,
 }
@@ -56,7 +56,7 @@ impl Wire {
         self.stream.write_all(bytes).await.map_err(|error| format!("sending: {error}"))
     }
 
-    /// The next head; `None` if the peer closed between two messages.
+    /// Reads the next message's headers. Returns `None` if the peer closed the connection between messages.
     pub(crate) async fn head(&mut self) -> Result<Option<Head>, String> {
         let mut searched = 0;
         loop {
@@ -73,13 +73,13 @@ impl Wire {
                 return if before == 0 {
                     Ok(None)
                 } else {
-                    Err("expected a whole head, got the end of the connection".to_owned())
+                    Err("the connection closed in the middle of the headers".to_owned())
                 };
             }
         }
     }
 
-    /// The next piece of a body, as it arrived; `None` at the body's end.
+    /// Returns the next available body data, or `None` at the end of the body.
     pub(crate) async fn piece(&mut self, body: &mut Body) -> Result<Option<&[u8]>, String> {
         loop {
             match *body {
@@ -117,22 +117,22 @@ impl Wire {
         }
     }
 
-    /// Waits until the peer closes or sends something.
+    /// Waits until the peer sends data or closes the connection.
     pub(crate) async fn stirred(&self) {
         let _either = self.stream.readable().await;
     }
 
-    /// Up to `wanted` bytes that are there, waiting for the first.
+    /// Consumes up to `wanted` buffered bytes, reading first if the buffer is empty.
     async fn available(&mut self, wanted: usize) -> Result<std::ops::Range<usize>, String> {
         if self.start == self.end && !self.fill().await? {
-            return Err(format!("expected {wanted} more bytes of a body, got the end of the connection"));
+            return Err(format!("the connection closed with {wanted} bytes of the body missing"));
         }
         let first = self.start;
         self.start = self.end.min(first + wanted);
         Ok(first..self.start)
     }
 
-    /// A line without its end.
+    /// Consumes a line, and returns its range without the CRLF.
     async fn line(&mut self) -> Result<std::ops::Range<usize>, String> {
         loop {
             if let Some(at) = find(&self.buffer[self.start..self.end], b"\r\n") {
@@ -141,12 +141,12 @@ impl Wire {
                 return Ok(first..first + at);
             }
             if !self.fill().await? {
-                return Err("expected a line of a chunked body, got the end of the connection".to_owned());
+                return Err("the connection closed in the middle of a chunked body".to_owned());
             }
         }
     }
 
-    /// Reads more behind what is there; false at the end of the connection.
+    /// Reads more data into the buffer. Returns false if the connection is closed.
     async fn fill(&mut self) -> Result<bool, String> {
         if self.start == self.end {
             (self.start, self.end) = (0, 0);
@@ -155,7 +155,7 @@ impl Wire {
             (self.start, self.end) = (0, self.end - self.start);
         }
         if self.end == self.buffer.len() {
-            return Err(format!("expected a head or a line of at most {BUFFER_BYTES} bytes"));
+            return Err(format!("the headers or a line are longer than {BUFFER_BYTES} bytes"));
         }
         let count = self
             .stream
@@ -167,13 +167,13 @@ impl Wire {
     }
 }
 
-/// Where `needle` first is.
+/// Returns the position of the first occurrence of `needle`.
 pub(crate) fn find(text: &[u8], needle: &[u8]) -> Option<usize> {
     text.windows(needle.len()).position(|window| window == needle)
 }
 
 fn parse_head(head: &[u8]) -> Result<Head, String> {
-    let wrong = |what: &str| format!("{what} in the head `{}`", String::from_utf8_lossy(head).trim_end());
+    let wrong = |what: &str| format!("{what} in the headers `{}`", String::from_utf8_lossy(head).trim_end());
     let mut lines = head.split(|byte| *byte == b'\n');
     let first = lines.next().unwrap_or_default();
     let mut status = 0;
@@ -215,5 +215,5 @@ fn chunk_size(line: &[u8]) -> Result<usize, String> {
     std::str::from_utf8(digits.trim_ascii())
         .ok()
         .and_then(|digits| usize::from_str_radix(digits, 16).ok())
-        .ok_or_else(|| format!("expected a chunk's size, got `{}`", String::from_utf8_lossy(line)))
+        .ok_or_else(|| format!("expected a chunk size, got `{}`", String::from_utf8_lossy(line)))
 }

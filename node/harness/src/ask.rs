@@ -1,10 +1,10 @@
-//! A request of a client, put together a piece at a time.
+//! A builder for client requests.
 
 use http::Method;
 use hyper::body::Bytes;
 use serde_json::{Value, json};
 
-/// What a client sends.
+/// A request that a test sends.
 #[derive(Clone, Debug)]
 pub struct Ask {
     pub method: Method,
@@ -23,20 +23,20 @@ impl Ask {
             .header("content-type", "application/json")
     }
 
-    /// An OpenAI client's chat.
+    /// An OpenAI Chat Completions request.
     pub fn chat(model: &str) -> Self {
         let body =
             json!({"model": model, "messages": [{"role": "user", "content": "How much is the fish?"}]});
         Self::post("/v1/chat/completions", body.to_string())
     }
 
-    /// An OpenAI client's response.
+    /// An OpenAI Responses request.
     pub fn responses(model: &str) -> Self {
         let body = json!({"model": model, "input": "How much is the fish?"});
         Self::post("/v1/responses", body.to_string())
     }
 
-    /// An Anthropic client's message.
+    /// An Anthropic Messages request.
     pub fn messages(model: &str) -> Self {
         let body = json!({
             "model": model, "max_tokens": 64, "messages": [{"role": "user", "content": "How much is the fish?"}],
@@ -44,7 +44,7 @@ impl Ask {
         Self::post("/v1/messages", body.to_string()).header("anthropic-version", "2023-06-01")
     }
 
-    /// Sets a field of the body.
+    /// Sets a field of the JSON body.
     pub fn with(mut self, field: &str, value: impl Into<Value>) -> Self {
         let mut body: Value = serde_json::from_slice(&self.body).unwrap();
         body[field] = value.into();
@@ -56,7 +56,7 @@ impl Ask {
         self.with("stream", true)
     }
 
-    /// As an OpenAI client that wants to see the usage of a stream.
+    /// Asks for usage in an OpenAI stream.
     pub fn showing_usage(self) -> Self {
         self.with("stream_options", json!({"include_usage": true}))
     }
@@ -68,13 +68,13 @@ impl Ask {
         self
     }
 
-    /// Has the simulator play a script for this request alone, whichever backend gets it.
+    /// Sets the simulator's failure script for this request only, whichever backend receives it.
     pub fn simulate(self, script: &str) -> Self {
         self.header("x-simulate", script)
     }
 }
 
-/// A form: texts, and one file behind them.
+/// A multipart form with text fields followed by one file.
 pub fn form(path: &str, texts: &[(&str, &str)], file: (&str, &[u8])) -> Ask {
     let mut body = Vec::new();
     let mut part = |head: &str, value: &[u8]| {

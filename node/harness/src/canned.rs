@@ -1,4 +1,4 @@
-//! An upstream that answers every request with the same bytes: for what no provider's simulator would send.
+//! An upstream that sends the same bytes in response to every request, for responses that the simulator cannot produce.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -7,14 +7,14 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 
-/// What follows the bytes.
+/// What the upstream does after it has sent the response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Then {
     Close,
     Silence,
 }
 
-/// A running upstream. Dropped, it is gone.
+/// A running upstream, which stops when dropped.
 pub struct Canned {
     /// `host:port`.
     pub address: String,
@@ -27,7 +27,7 @@ impl Canned {
         Self::start_bytes(answer.as_bytes(), then).await
     }
 
-    /// The same with what is no text.
+    /// Like `start`, for a binary response.
     pub async fn start_bytes(answer: &'static [u8], then: Then) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
@@ -52,7 +52,7 @@ impl Canned {
         Self { address, served, serving }
     }
 
-    /// How many requests it answered.
+    /// The number of requests served.
     pub fn served(&self) -> u64 {
         self.served.load(Ordering::Relaxed)
     }
@@ -64,7 +64,7 @@ impl Drop for Canned {
     }
 }
 
-/// Reads a request; its body, if it has one, has a length that is announced. None: there was none.
+/// Reads a request, whose body must have a `content-length`. Returns `None` if no complete request arrives.
 async fn read_request(mut stream: TcpStream) -> Option<TcpStream> {
     let mut read = Vec::new();
     loop {

@@ -1,4 +1,5 @@
-//! Servers as child processes: started on a free port, ready when their own output says so, ended with the test.
+//! Servers as child processes. Each starts on a free port, is ready when it prints its URL, and is killed when the test
+//! ends.
 
 use std::io::{BufRead, BufReader, Read};
 use std::path::Path;
@@ -8,22 +9,22 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// A server that has not said where it listens by then never will.
+/// The time allowed for a server to print its URLs.
 const START_TIMEOUT: Duration = Duration::from_mins(1);
-/// Of a server's output, shown when a test fails.
+/// The number of output lines that are shown when a test fails.
 const SHOWN_LINES: usize = 60;
 
-/// A running server. Dropped, it is ended.
+/// A running server, which is killed when dropped.
 pub struct Server {
     child: Child,
     output: Arc<Mutex<Vec<String>>>,
     urls: Vec<String>,
-    /// Where a node keeps its data; goes with it.
+    /// The node's data directory, which is deleted on drop.
     _data: tempfile::TempDir,
 }
 
 impl Server {
-    /// Starts `command` and waits until its output had a line with each of `announcements`, each followed by a URL.
+    /// Starts `command`, and waits until it has printed each of `announcements` followed by a URL.
     pub fn start(command: &mut Command, announcements: &[&str]) -> Self {
         let data = tempfile::tempdir().expect("a temporary folder");
         let mut child = command
@@ -32,25 +33,25 @@ impl Server {
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
-            .env("NO_COLOR", "1") // Escape sequences in the lines would hide what is looked for.
+            .env("NO_COLOR", "1") // Escape sequences would break matching on the output.
             .spawn()
             .unwrap_or_else(|error| panic!("{command:?}: {error}"));
         let (sender, lines) = mpsc::channel();
         let output = Arc::new(Mutex::new(Vec::new()));
         let streams: [Box<dyn Read + Send>; 2] = [
-            Box::new(child.stdout.take().expect("it is piped")),
-            Box::new(child.stderr.take().expect("it is piped")),
+            Box::new(child.stdout.take().expect("stdout is piped")),
+            Box::new(child.stderr.take().expect("stderr is piped")),
         ];
         for stream in streams {
             let (sender, output) = (sender.clone(), Arc::clone(&output));
             thread::spawn(move || {
                 for line in BufReader::new(stream).lines().map_while(Result::ok) {
-                    output.lock().expect("nobody panics holding it").push(line.clone());
+                    output.lock().expect("the lock is not poisoned").push(line.clone());
                     let _not_waited_for_any_more = sender.send(line);
                 }
             });
         }
-        drop(sender); // So that its end is noticed.
+        drop(sender); // The channel then disconnects when the process exits.
         let mut server = Self { child, output, urls: Vec::new(), _data: data };
         server.urls = server.wait_for(announcements, &lines);
         server
@@ -61,9 +62,9 @@ impl Server {
         &self.urls[index]
     }
 
-    /// The end of what it wrote, to be shown when a test fails.
+    /// The last lines of output, to show when a test fails.
     pub fn last_words(&self) -> String {
-        let output = self.output.lock().expect("nobody panics holding it");
+        let output = self.output.lock().expect("the lock is not poisoned");
         output[output.len().saturating_sub(SHOWN_LINES)..].join("\n")
     }
 
@@ -77,7 +78,7 @@ impl Server {
                     panic!("not ready within {START_TIMEOUT:?}:\n{}", self.last_words())
                 }
                 Err(RecvTimeoutError::Disconnected) => {
-                    panic!("it ended at its start:\n{}", self.last_words())
+                    panic!("the server exited during startup:\n{}", self.last_words())
                 }
             };
             for (announcement, found) in announcements.iter().zip(&mut found) {
@@ -97,7 +98,8 @@ impl Drop for Server {
     }
 }
 
-/// `tollgate run` on free ports, with the manifests in `file`. URL 0 is the clients', URL 1 the admin API's.
+/// Starts `tollgate run` on free ports with the manifests in `file`. URL 0 is the client listener and URL 1 the admin
+/// API.
 pub fn gateway(file: &Path) -> Server {
     let mut command = Command::new(crate::binary());
     command

@@ -1,4 +1,4 @@
-//! A client that hides nothing: one connection a request unless asked otherwise, and what was cut off shows.
+//! A low-level HTTP client that opens a new connection for each request by default and reports truncated responses.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -16,37 +16,37 @@ use tokio::task::JoinHandle;
 
 use super::{Ask, PATIENCE};
 
-/// Sends to one address.
+/// A client for one address.
 #[derive(Clone, Copy, Debug)]
 pub struct Client {
     pub address: SocketAddr,
 }
 
-/// A whole answer, or as much of it as there was.
+/// A response with as much of its body as was received.
 #[derive(Debug)]
 pub struct Answer {
     pub status: u16,
     pub headers: HeaderMap,
     pub body: Bytes,
-    /// It ended before its end.
+    /// Whether the body ended with an error before it was complete.
     pub cut: bool,
 }
 
-/// An event of a stream.
+/// A server-sent event.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
     pub name: String,
     pub data: String,
 }
 
-/// An answer that is still coming. Dropped, the client has gone away.
+/// A response whose body is still arriving. Dropping it disconnects the client.
 pub struct Flowing {
     pub head: Parts,
     body: Incoming,
     connection: Connection,
 }
 
-/// Carries a connection; ends it when dropped.
+/// The task that drives a connection. Dropping it closes the connection.
 struct Connection(JoinHandle<()>);
 
 impl Drop for Connection {
@@ -56,19 +56,18 @@ impl Drop for Connection {
 }
 
 impl Client {
-    /// Of a URL such as `http://127.0.0.1:1975`.
+    /// Creates a client for a URL such as `http://127.0.0.1:1975`.
     pub fn new(url: &str) -> Self {
         let address = url.trim_start_matches("http://").parse();
         Self { address: address.unwrap_or_else(|error| panic!("{url}: {error}")) }
     }
 
-    /// Sends on a connection of its own and reads the answer to its end.
+    /// Sends a request on a new connection and reads the full response.
     pub async fn send(&self, ask: &Ask) -> Answer {
         self.open(ask).await.rest().await
     }
 
-    /// The same with two more tries, as the official SDKs do: after as long as the answer says, unless it says that they are in
-    /// vain.
+    /// Like `send`, with up to two retries as in the official SDKs. Honours `retry-after` and `x-should-retry: false`.
     pub async fn send_as_sdks_do(&self, ask: &Ask) -> Answer {
         let mut answer = self.send(ask).await;
         for _ in 0..2 {
@@ -82,19 +81,19 @@ impl Client {
         answer
     }
 
-    /// As [`Self::send`]. None: nobody is there, or the connection broke before an answer began.
+    /// Like [`Self::send`], but returns `None` if the connection fails before the response headers arrive.
     pub async fn try_send(&self, ask: &Ask) -> Option<Answer> {
         let stream = TcpStream::connect(self.address).await.ok()?;
         Some(try_open_over(stream, ask).await.ok()?.rest().await)
     }
 
-    /// Sends, and gives back the answer when its head is here.
+    /// Sends a request and returns as soon as the response headers arrive.
     pub async fn open(&self, ask: &Ask) -> Flowing {
         let stream = TcpStream::connect(self.address).await.unwrap();
         open_over(stream, ask).await
     }
 
-    /// Writes bytes as they are, and reads until there is enough, or the end.
+    /// Writes raw bytes, then reads until `enough` returns true or the connection closes.
     pub async fn raw(&self, bytes: &[u8], enough: impl Fn(&str) -> bool) -> String {
         let mut stream = TcpStream::connect(self.address).await.unwrap();
         let _it_may_have_heard_enough = stream.write_all(bytes).await;
@@ -107,20 +106,20 @@ impl Client {
                 }
             }
         };
-        tokio::time::timeout(PATIENCE, reading).await.expect("not enough in time");
+        tokio::time::timeout(PATIENCE, reading).await.expect("timed out reading the response");
         String::from_utf8_lossy(&read).into_owned()
     }
 
-    /// Sends by HTTP/2 with prior knowledge.
+    /// Sends a request over HTTP/2 with prior knowledge.
     pub async fn send_h2(&self, ask: &Ask) -> Answer {
         let stream = TcpStream::connect(self.address).await.unwrap();
         send_h2_over(stream, ask).await
     }
 }
 
-/// Sends by HTTP/1.1 over a connection that is open already.
+/// Sends a request over HTTP/1.1 on an existing connection.
 pub async fn open_over(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static, ask: &Ask) -> Flowing {
-    try_open_over(stream, ask).await.expect("the connection broke before an answer")
+    try_open_over(stream, ask).await.expect("the connection failed before a response")
 }
 
 async fn try_open_over(
@@ -138,7 +137,7 @@ async fn try_open_over(
     Ok(Flowing::new(response, connection))
 }
 
-/// Sends by HTTP/2 over a connection that is open already.
+/// Sends a request over HTTP/2 on an existing connection.
 pub async fn send_h2_over(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static, ask: &Ask) -> Answer {
     let io = TokioIo::new(stream);
     let (mut sender, connection) = http2::handshake(TokioExecutor::new(), io).await.unwrap();
@@ -151,7 +150,7 @@ pub async fn send_h2_over(stream: impl AsyncRead + AsyncWrite + Send + Unpin + '
     let uri = format!("http://{host}{}", ask.path);
     *request.uri_mut() = uri.parse().unwrap();
     let response =
-        in_time(sender.send_request(request)).await.expect("the connection broke before an answer");
+        in_time(sender.send_request(request)).await.expect("the connection failed before a response");
     Flowing::new(response, connection).rest().await
 }
 
@@ -164,7 +163,7 @@ fn request(ask: &Ask) -> Request<Full<Bytes>> {
 }
 
 async fn in_time<T>(future: impl Future<Output = T>) -> T {
-    tokio::time::timeout(PATIENCE, future).await.expect("no answer in time")
+    tokio::time::timeout(PATIENCE, future).await.expect("timed out waiting for the response")
 }
 
 impl Flowing {
@@ -173,11 +172,11 @@ impl Flowing {
         Self { head, body, connection }
     }
 
-    /// The next piece. None: it is over. An error: it was cut.
+    /// Returns the next chunk of the body, `None` at its end, or an error if it was truncated.
     pub async fn piece(&mut self) -> Option<Result<Bytes, hyper::Error>> {
         loop {
             let frame = tokio::time::timeout(PATIENCE, self.body.frame()).await;
-            match frame.expect("the answer stalls")? {
+            match frame.expect("timed out waiting for the body")? {
                 Ok(frame) => {
                     if let Ok(data) = frame.into_data() {
                         return Some(Ok(data));
@@ -188,7 +187,7 @@ impl Flowing {
         }
     }
 
-    /// Reads to the end.
+    /// Reads the rest of the body.
     pub async fn rest(mut self) -> Answer {
         let mut body = Vec::new();
         let mut cut = false;
@@ -217,7 +216,7 @@ impl Answer {
         Some(self.headers.get(name)?.to_str().unwrap())
     }
 
-    /// The events of a stream.
+    /// Parses the body as server-sent events.
     pub fn events(&self) -> Vec<Event> {
         let mut events = Vec::new();
         for block in self.text().split("\n\n") {
@@ -234,7 +233,7 @@ impl Answer {
         events
     }
 
-    /// Fails the test unless it is a whole answer of this status.
+    /// Fails the test unless the response is complete and has this status.
     #[track_caller]
     pub fn expect(self, status: u16) -> Self {
         assert!(self.status == status && !self.cut, "{self:?}");

@@ -1,5 +1,5 @@
-//! An OpenID provider, and the clouds that take its tokens for an identity: Entra, Google's and Amazon's security token
-//! services, all at one local address. And an upstream that refuses what none of them gave, or gave too long ago.
+//! A mock OpenID provider, and mocks of the services that exchange its tokens for cloud credentials (Microsoft Entra,
+//! Google STS and AWS STS), all at one local address. Also an upstream that rejects unknown or expired tokens.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -10,10 +10,10 @@ use serde_json::{Value, json};
 
 use super::desk::{Asked, Desk, chat};
 
-/// The client that the provider knows.
+/// The client id and secret that the OpenID provider accepts.
 const CLIENT: &str = "gateway:s%26cret";
 
-/// All of them, running.
+/// The running mock services.
 pub struct Clouds {
     pub desk: Desk,
     shared: Arc<Shared>,
@@ -22,14 +22,14 @@ pub struct Clouds {
 struct Shared {
     life: Duration,
     given: AtomicU64,
-    /// What was given, and until when it is good.
+    /// The issued credentials and their expiry times.
     good: Mutex<BTreeMap<String, Instant>>,
-    /// What everybody answers in place of a credential.
+    /// A response that all services send instead of a credential.
     slip: Mutex<Option<(u16, &'static str)>>,
 }
 
 impl Clouds {
-    /// What they give is good for `life`.
+    /// Starts the services. Issued credentials are valid for `lifetime`.
     pub async fn open(life: Duration) -> Self {
         let shared = Arc::new(Shared {
             life,
@@ -41,7 +41,7 @@ impl Clouds {
         Self { desk: Desk::open(move |asked| of_all.answer(asked)).await, shared }
     }
 
-    /// What a node has to be told to find them.
+    /// The environment variables that point a node at these services.
     pub fn variables(&self) -> Vec<(&'static str, String)> {
         let names = [
             "AZURE_AUTHORITY_HOST",
@@ -55,7 +55,7 @@ impl Clouds {
             .into()
     }
 
-    /// The fields `oidc` and `aud` of an exchange, with a Secret of the name `client`.
+    /// The `oidc` and `aud` fields of a token exchange, which refer to a Secret named `client`.
     pub fn exchange(&self) -> String {
         let issuer = format!("{}/issuer", self.desk.url());
         format!(
@@ -63,22 +63,22 @@ impl Clouds {
         )
     }
 
-    /// A token of the provider's.
+    /// Issues a token from the OpenID provider.
     pub fn identity(&self) -> String {
         self.shared.give("identity")
     }
 
-    /// How many credentials were given.
+    /// The number of credentials issued.
     pub fn given(&self) -> u64 {
         self.shared.given.load(Ordering::SeqCst)
     }
 
-    /// From now on they answer this; None: as they should.
+    /// Makes all services send this status and body. `None` restores normal responses.
     pub fn slip(&self, slip: Option<(u16, &'static str)>) {
         *self.shared.slip.lock().unwrap() = slip;
     }
 
-    /// An upstream of OpenAI's dialect that takes what was given here, while it is good.
+    /// Starts an OpenAI-compatible upstream that accepts only unexpired tokens from these services.
     pub async fn upstream(&self) -> Desk {
         let shared = Arc::clone(&self.shared);
         Desk::open(move |asked| {
@@ -120,7 +120,7 @@ impl Shared {
                 self.of_an_account(asked)
             }
             "POST /" => return self.of_amazon(asked),
-            other => panic!("nobody is at {other}"),
+            other => panic!("unexpected request: {other}"),
         };
         match answer {
             Some(answer) => (200, answer.to_string()),
@@ -142,7 +142,7 @@ impl Shared {
         (right && asked.login("authorization").as_deref() == Some(CLIENT)).then(|| self.token("identity"))
     }
 
-    /// Whether the provider's token stands in a field.
+    /// Returns whether a form field holds a valid token from the OpenID provider.
     fn knows(&self, asked: &Asked, field: &str) -> bool {
         asked.field(field).is_some_and(|token| token.starts_with("identity-") && self.is_good(&token))
     }
@@ -215,7 +215,7 @@ impl Shared {
     }
 }
 
-/// Whether this is Amazon's question who asks, ready to be asked for one audience.
+/// Returns whether the token is a signed AWS `GetCallerIdentity` request for this audience.
 fn is_signed(token: &str, audience: &str) -> bool {
     let question: String = percent_encoding::percent_decode_str(token).decode_utf8().unwrap().into();
     let question: Value = serde_json::from_str(&question).unwrap();

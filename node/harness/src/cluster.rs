@@ -1,4 +1,4 @@
-//! Several nodes that are one gateway: real processes, with data that outlives them.
+//! A cluster of real `tollgate` processes, with data directories that survive restarts.
 
 use std::path::PathBuf;
 
@@ -7,34 +7,34 @@ use tempfile::TempDir;
 use super::gateway::Settings;
 use super::{Gateway, until};
 
-/// Nodes of one cluster. The first has the manifests; the others know them from the cluster.
+/// The nodes of one cluster. The first node loads the manifests, and the others receive them through the cluster.
 pub struct Cluster {
-    /// Those that run, by their place.
+    /// The nodes by index. A stopped node is `None`.
     pub nodes: Vec<Option<Gateway>>,
-    /// The build that nodes start with from now on.
+    /// The binary for nodes that are started from now on.
     pub binary: PathBuf,
     data: Vec<TempDir>,
     door: String,
     manifest: String,
-    /// How many should vote.
+    /// The target number of voters.
     wanted: usize,
-    /// The API server that they follow, if any.
+    /// The kubeconfig of the API server that the nodes watch, if any.
     kubeconfig: Option<String>,
-    /// The places of those that never vote.
+    /// The indexes of the nodes that never vote.
     learners: Vec<usize>,
-    /// Where the first ones stand.
+    /// The regions of the first nodes, by index.
     pub regions: Vec<&'static str>,
-    /// What all have in their environment.
+    /// Environment variables for all nodes.
     variables: Vec<(String, String)>,
 }
 
 impl Cluster {
-    /// Starts so many, and waits until they vote as they should and serve.
+    /// Starts `count` nodes, and waits until they serve and the cluster has the expected voters.
     pub async fn start(count: usize, manifest: &str) -> Self {
         Self::voting(count, 3, manifest).await
     }
 
-    /// Three nodes with these variables.
+    /// Starts three nodes with these environment variables.
     pub async fn with(manifest: &str, variables: &[(&str, &str)]) -> Self {
         let mut cluster = Self::empty(3, manifest);
         cluster.variables = variables.iter().map(|&(name, value)| (name.into(), value.into())).collect();
@@ -42,21 +42,21 @@ impl Cluster {
         cluster
     }
 
-    /// Three nodes of another build of `tollgate`.
+    /// Starts three nodes with another `tollgate` binary.
     pub async fn with_binary(binary: PathBuf, manifest: &str) -> Self {
         let mut cluster = Self { binary, ..Self::empty(3, manifest) };
         cluster.grow(3).await;
         cluster
     }
 
-    /// A node in each of these regions. Only the first one votes.
+    /// Starts one node per entry of `regions`. Only the first node votes.
     pub async fn spread(regions: &[&'static str], manifest: &str) -> Self {
         let mut cluster = Self { regions: regions.to_vec(), ..Self::empty(1, manifest) };
         cluster.grow(regions.len()).await;
         cluster
     }
 
-    /// Three nodes that follow an API server.
+    /// Starts three nodes that watch a Kubernetes API server.
     pub async fn following(kubeconfig: &str) -> Self {
         let mut cluster = Self::empty(3, "");
         cluster.kubeconfig = Some(kubeconfig.to_owned());
@@ -64,7 +64,7 @@ impl Cluster {
         cluster
     }
 
-    /// The same with another number of voters than three.
+    /// Like `start`, with `target_voters` voters instead of three.
     pub async fn voting(count: usize, wanted: usize, manifest: &str) -> Self {
         let mut cluster = Self::empty(wanted, manifest);
         cluster.grow(count).await;
@@ -94,20 +94,20 @@ impl Cluster {
         self.voters(if count < self.wanted { 1 } else { self.wanted }).await;
     }
 
-    /// One more, which never votes.
+    /// Adds a node that never votes.
     pub async fn add_learner(&mut self) {
         self.learners.push(self.nodes.len());
         self.add().await;
     }
 
-    /// One more, with a data folder of its own.
+    /// Adds a node with a new data directory.
     pub async fn add(&mut self) {
         self.data.push(tempfile::tempdir().unwrap());
         let node = self.node(self.nodes.len()).await;
         self.nodes.push(Some(node));
     }
 
-    /// Starts the node of that place: a new one, or again with the data that it had.
+    /// Starts the node at `index` with its data directory, which may be new or hold earlier state.
     async fn node(&mut self, place: usize) -> Gateway {
         let first = self.door.is_empty();
         let folder = self.data[place].path().to_str().unwrap().to_owned();
@@ -139,22 +139,22 @@ impl Cluster {
         node
     }
 
-    /// Where nodes are reached by nodes.
+    /// The cluster address that new nodes join.
     pub fn door(&self) -> &str {
         &self.door
     }
 
-    /// Where the node of that place keeps what it knows.
+    /// The data directory of the node at `index`.
     pub fn data(&self, place: usize) -> &std::path::Path {
         self.data[place].path()
     }
 
-    /// Kills the node of that place as `kill -9` does.
+    /// Kills the node at `index` with SIGKILL.
     pub fn kill(&mut self, place: usize) {
         drop(self.nodes[place].take());
     }
 
-    /// Tells the node of that place to stop, and waits until it has, as whoever replaces it does.
+    /// Stops the node at `index` gracefully and waits for it to exit, as in a rolling upgrade.
     pub async fn stop(&mut self, place: usize) {
         let mut node = self.nodes[place].take().unwrap();
         node.process.terminate();
@@ -162,9 +162,9 @@ impl Cluster {
         assert!(status.success(), "{status}: {}", node.process.output());
     }
 
-    /// Starts it again, with the data that it had.
+    /// Restarts the node at `index` with its existing data.
     pub async fn restart(&mut self, place: usize) {
-        // Any that runs lets it find the others.
+        // It can find the cluster through any running node.
         self.door = {
             let runs = self.nodes.iter_mut().flatten().next().unwrap();
             runs.process.announced("cluster on ").await.trim_end_matches(',').to_owned()
@@ -173,12 +173,12 @@ impl Cluster {
         self.nodes[place] = Some(node);
     }
 
-    /// Those that run.
+    /// The running nodes.
     pub fn running(&self) -> impl Iterator<Item = &Gateway> {
         self.nodes.iter().flatten()
     }
 
-    /// The place of the leader, as soon as one that runs is known to all that run.
+    /// Waits until all running nodes agree on a running leader, and returns its index.
     pub async fn leader(&self) -> usize {
         until("a leader", async || {
             let mut leaders = Vec::new();
@@ -203,12 +203,12 @@ impl Cluster {
         .await
     }
 
-    /// Waits until so many vote.
+    /// Waits until the cluster has `count` voters.
     pub async fn voters(&self, wanted: usize) {
         until("voters", async || (self.voting_now().await.len() == wanted).then_some(())).await;
     }
 
-    /// The ids of those that vote.
+    /// The ids of the current voters.
     pub async fn voting_now(&self) -> Vec<u64> {
         let nodes = self.running().next().unwrap().shown("/v1/nodes").await;
         let voters = nodes.as_array().unwrap().iter().filter(|node| node["role"] == "voter");

@@ -1,4 +1,4 @@
-//! The official conformance suite of MCP. For a server, it is a client; for a client, it plays a server.
+//! Runs the official MCP conformance suite. It acts as a client to test a server, and as a server to test a client.
 //!
 //! ```text
 //! conformance server --requirements REVISION --url URL --output-dir FOLDER
@@ -7,8 +7,8 @@
 //!     FOLDER/<scenario>-<time>/checks.json
 //! ```
 //!
-//! `python/mcp_server.py` and `python/mcp_drive.py` do what the scenarios ask for, so all of them pass directly. What a gateway
-//! in between spoils, [`worse_than`] lists.
+//! `python/mcp_server.py` and `python/mcp_drive.py` implement what the scenarios require, so all scenarios pass without
+//! a gateway. `regressions` lists the checks that fail through a gateway.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
@@ -22,34 +22,34 @@ use serde_json::Value;
 use super::install::finish;
 use super::npm::Packages;
 
-/// The first suite that knows 2026-07-28, and the Node.js that it needs.
+/// The first suite version that supports revision 2026-07-28, and the Node.js version that it needs.
 const PACKAGES: [&str; 2] = ["@modelcontextprotocol/conformance@0.2.0-alpha.12", "node@22.23.3"];
-/// A list takes seconds, but each scenario that gets no answer half a minute.
+/// A run normally takes seconds, but each scenario that gets no response takes 30 s.
 const TIMEOUT: Duration = Duration::from_mins(10);
-/// What ends the name of a scenario's folder: `-2026-07-28T12-34-56-789Z`.
+/// The length of the timestamp that ends a scenario's directory name: `-2026-07-28T12-34-56-789Z`.
 const TIME_LENGTH: usize = 25;
 
-/// The suite, installed.
+/// The installed suite.
 pub struct Suite(Packages);
 
-/// What came of the checks of one scenario.
+/// The check results of one scenario.
 #[derive(Debug, Default)]
 pub struct Scenario {
     pub passed: BTreeSet<String>,
-    /// With the reason of each.
+    /// Failed checks and their error messages.
     pub failed: BTreeMap<String, String>,
 }
 
-/// Each scenario by its name.
+/// Results by scenario name.
 pub type Report = BTreeMap<String, Scenario>;
 
 impl Suite {
-    /// An error says why it can't be had: a reason to skip.
+    /// Installs the suite. An error is a reason to skip the test.
     pub fn prepare() -> Result<Self, String> {
         Packages::prepare("mcp-conformance", &PACKAGES).map(Self)
     }
 
-    /// Runs a revision's list against the server at `url`: what it demands, and extensions.
+    /// Tests the server at `url` against a revision's required and extension scenarios.
     pub fn serve(&self, revision: &str, url: &str) -> Report {
         let (report, text) = self.run(&["server", "--requirements", revision, "--url", url], &[]);
         assert!(!report.is_empty(), "no results:\n{text}");
@@ -66,11 +66,11 @@ impl Suite {
         report.remove(scenario).unwrap_or_else(|| panic!("no result:\n{text}"))
     }
 
-    /// Runs it to its end. The second is what it wrote.
+    /// Runs the suite, and returns its results and output.
     fn run(&self, arguments: &[&str], variables: &[(&OsStr, &OsStr)]) -> (Report, String) {
         let folder = tempfile::tempdir().unwrap();
         let mut command = self.0.command("conformance");
-        // Its own Node.js comes first.
+        // Put the suite's own Node.js first on `PATH`.
         let programs = Path::new(command.get_program()).parent().unwrap().to_owned();
         let others = env::var_os("PATH").unwrap_or_default();
         let path = env::join_paths([programs].into_iter().chain(env::split_paths(&others))).unwrap();
@@ -84,7 +84,7 @@ impl Suite {
     }
 }
 
-/// The scenario whose results are in a folder.
+/// Reads a scenario's name and results from its directory.
 fn read(folder: &Path, prefix: &str) -> (String, Scenario) {
     let name = folder.file_name().unwrap().to_str().unwrap();
     let scenario = name[..name.len() - TIME_LENGTH].strip_prefix(prefix).unwrap();
@@ -93,7 +93,7 @@ fn read(folder: &Path, prefix: &str) -> (String, Scenario) {
 }
 
 impl Scenario {
-    /// A check that was made several times has passed if it always has.
+    /// A check that ran several times passes only if every run passed.
     fn of(checks: Vec<Value>) -> Self {
         let mut scenario = Self::default();
         for check in checks {
@@ -106,26 +106,26 @@ impl Scenario {
                     let reason = check["errorMessage"].as_str().unwrap_or("no reason given");
                     scenario.failed.insert(name, reason.to_owned());
                 }
-                _ => {} // Only information, or not applicable.
+                _ => {} // Informational or not applicable.
             }
         }
         scenario.passed.retain(|name| !scenario.failed.contains_key(name));
         scenario
     }
 
-    /// Whether all that could be checked is as it should be.
+    /// Returns whether at least one check passed and none failed.
     pub fn passes(&self) -> bool {
         self.failed.is_empty() && !self.passed.is_empty()
     }
 }
 
-/// Each check that passes directly and not through what was put in front, with the reason.
+/// Lists the checks that pass directly but not through the gateway, with the reason for each.
 pub fn worse_than(direct: &Report, through: &Report) -> Vec<String> {
     let nothing = Scenario::default();
     let lost = direct.iter().flat_map(|(name, direct)| {
         let through = through.get(name).unwrap_or(&nothing);
         direct.passed.difference(&through.passed).map(move |check| {
-            let reason = through.failed.get(check).map_or("it could not be checked", String::as_str);
+            let reason = through.failed.get(check).map_or("the check did not run", String::as_str);
             format!("{name}: {check}: {reason}")
         })
     });

@@ -1,4 +1,5 @@
-//! A server whose answers a test writes: for those who hand out credentials, and for upstreams that check them.
+//! An HTTP server whose responses come from a closure. It stands in for token services and for upstreams that check
+//! credentials.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -10,18 +11,18 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 
-/// A running server. Dropped, it is gone.
+/// A running server, which stops when dropped.
 pub struct Desk {
     pub address: SocketAddr,
     serving: JoinHandle<()>,
 }
 
-/// What somebody wants.
+/// A received request.
 #[derive(Clone, Debug)]
 pub struct Asked {
-    /// Where the server is, as `http://host:port`.
+    /// The server's URL, as `http://host:port`.
     pub url: String,
-    /// `POST /token`
+    /// The method and path, such as `POST /token`.
     pub what: String,
     pub head: String,
     pub body: String,
@@ -34,7 +35,7 @@ impl Drop for Desk {
 }
 
 impl Desk {
-    /// Answers with what `answer` gives: a status and JSON, or XML.
+    /// Starts a server. `respond` returns the status and the JSON or XML body for each request.
     pub async fn open(answer: impl Fn(&Asked) -> (u16, String) + Send + Sync + 'static) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
@@ -69,13 +70,13 @@ impl Asked {
         lines.find(|(own, _)| own.eq_ignore_ascii_case(name)).map(|(_, value)| value)
     }
 
-    /// A field of the form.
+    /// A field of the URL-encoded form body.
     pub fn field(&self, name: &str) -> Option<String> {
         let mut fields = form_urlencoded::parse(self.body.as_bytes());
         fields.find(|(own, _)| own == name).map(|(_, value)| value.into_owned())
     }
 
-    /// `name:password` of `Authorization: Basic`, or of another header of that form.
+    /// Decodes `user:password` from a header that uses the `Basic` scheme.
     pub fn login(&self, name: &str) -> Option<String> {
         let encoded = self.header(name)?.strip_prefix("Basic ")?;
         String::from_utf8(BASE64_STANDARD.decode(encoded).ok()?).ok()
@@ -100,7 +101,7 @@ async fn read(stream: &mut TcpStream, address: SocketAddr) -> Option<Asked> {
     }
 }
 
-/// The answer of a provider of OpenAI's dialect.
+/// A minimal OpenAI chat completion response.
 pub fn chat() -> String {
     let message = json!({"role": "assistant", "content": "hi"});
     json!({

@@ -27,12 +27,12 @@ pub enum Format {
     Images,
     Transcriptions,
     Embeddings,
-    /// Only backends speak it.
+    /// Used only by backends.
     CohereEmbeddings,
 }
 
 impl Format {
-    /// Those that translate into each other.
+    /// The formats that the gateway translates between.
     pub const CONVERSATIONS: [Self; 5] =
         [Self::Chat, Self::Responses, Self::Messages, Self::Gemini, Self::Cohere];
 
@@ -47,7 +47,7 @@ impl Format {
         endings.into_iter().find(|(ending, _)| path.ends_with(ending)).expect(path).1
     }
 
-    /// The schema of a backend that serves it.
+    /// The schema of a backend that serves this API.
     pub fn schema(self) -> &'static str {
         match self {
             Self::Messages => "Anthropic",
@@ -113,7 +113,7 @@ impl Format {
         })
     }
 
-    /// A stream: its opening events, one event for each piece, and its closing events.
+    /// A stream: its opening events, one event per chunk, and its closing events.
     #[rustfmt::skip]
     pub fn stream(self, pieces: &[&str]) -> Vec<String> {
         let completed = format!(r#"{{"type":"response.completed","response":{}}}"#, Self::Responses.response("$"));
@@ -153,7 +153,7 @@ impl Format {
         [joined(opening)].into_iter().chain(deltas).chain([joined(closing)]).collect()
     }
 
-    /// The payload of a response that a client received. A stream must have its regular end.
+    /// Extracts the payload from a response. A stream must end with its normal final event.
     #[rustfmt::skip]
     pub fn payload(self, response: &Answer) -> String {
         let (whole, delta, end) = match self {
@@ -174,7 +174,7 @@ impl Format {
             return text(response.json(), whole);
         }
         let events = response.events();
-        assert!(events.iter().rev().take(2).any(|event| event.data.contains(end)), "it ends with {:.300}", events.last().unwrap().data);
+        assert!(events.iter().rev().take(2).any(|event| event.data.contains(end)), "the stream ends with {:.300}", events.last().unwrap().data);
         events.iter().map(|event| text(event.json(), delta)).collect()
     }
 
@@ -191,7 +191,7 @@ impl Format {
     }
 }
 
-/// A server-sent event, named by its `type` if that is its first member.
+/// Formats a server-sent event. If the first JSON field is `type`, its value is the event name.
 pub fn event(data: &str) -> String {
     let name = data.strip_prefix(r#"{"type":""#).and_then(|rest| rest.split('"').next());
     name.map_or_else(|| format!("data: {data}\n\n"), |name| format!("event: {name}\ndata: {data}\n\n"))

@@ -1,4 +1,4 @@
-//! The gateway as a child process, with a file of manifests that the test may edit.
+//! The gateway as a child process, with a manifest file that the test may edit.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -11,35 +11,35 @@ use super::{Ask, Client, Process, until};
 /// A running gateway.
 pub struct Gateway {
     pub process: Process,
-    /// Where clients connect.
+    /// A client for the gateway's listener.
     pub client: Client,
-    /// Where the admin API is.
+    /// A client for the admin API.
     pub admin: Client,
     /// Holds `manifest.yaml`, which is watched, and `access.log`.
     pub folder: TempDir,
 }
 
-/// How it is started.
+/// Options for starting a gateway.
 #[derive(Clone, Copy, Default)]
 pub struct Settings<'a> {
-    /// Of `manifest.yaml`. Empty: no file is named.
+    /// The content of `manifest.yaml`. If empty, `-f` is not passed.
     pub manifest: &'a str,
     pub arguments: &'a [&'a str],
     pub variables: &'a [(&'a str, &'a str)],
 }
 
 impl Gateway {
-    /// Starts one with this manifest.
+    /// Starts a gateway with this manifest.
     pub async fn start(manifest: &str) -> Self {
         Self::with(Settings { manifest, ..Settings::default() }).await
     }
 
-    /// Starts one.
+    /// Starts a gateway with these settings.
     pub async fn with(settings: Settings<'_>) -> Self {
         Self::with_binary(&crate::binary(), settings).await
     }
 
-    /// The same with another build of `tollgate`.
+    /// Like `with`, using another `tollgate` binary.
     pub async fn with_binary(binary: &Path, settings: Settings<'_>) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("manifest.yaml");
@@ -59,7 +59,7 @@ impl Gateway {
         Self { process, client, admin, folder }
     }
 
-    /// The file of manifests.
+    /// The path of the manifest file.
     pub fn file(&self) -> PathBuf {
         self.folder.path().join("manifest.yaml")
     }
@@ -68,7 +68,7 @@ impl Gateway {
         self.client.send(ask).await
     }
 
-    /// The answer of an admin path that answers JSON.
+    /// Gets JSON from an admin API path.
     pub async fn shown(&self, path: &str) -> Value {
         self.admin.send(&Ask::get(path)).await.expect(200).json()
     }
@@ -78,7 +78,7 @@ impl Gateway {
         answer.expect(200).text().to_owned()
     }
 
-    /// The ledger's row of a model, as soon as it holds this many requests.
+    /// Waits until the model's ledger row has at least `requests` requests, and returns the row.
     pub async fn booked(&self, model: &str, requests: u64) -> Value {
         until(&format!("{requests} of {model} in the ledger"), async || {
             let rows = self.shown("/v1/ledger").await["rows"].take();
@@ -89,18 +89,18 @@ impl Gateway {
         .await
     }
 
-    /// The access-log line of the request that was answered with this id, as soon as it is there.
+    /// Waits for the access log line with this response's request id.
     pub async fn logged(&self, answer: &super::Answer) -> Value {
         let id = answer.header("x-tollgate-request-id").unwrap().to_owned();
         self.logged_where(|line| line["request_id"] == id.as_str()).await
     }
 
-    /// The first access-log line of this kind, as soon as it is there.
+    /// Waits for the first access log line that matches.
     pub async fn logged_where(&self, is_it: impl Fn(&Value) -> bool) -> Value {
         until("a line in the access log", async || self.log().into_iter().find(&is_it)).await
     }
 
-    /// All whole lines of the access log.
+    /// All complete lines of the access log.
     pub fn log(&self) -> Vec<Value> {
         let text = fs::read_to_string(self.folder.path().join("access.log")).unwrap();
         let whole = text.rfind('\n').map_or("", |end| &text[..end]);

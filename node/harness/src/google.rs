@@ -1,4 +1,4 @@
-//! Google's token endpoint as a service account sees it, and manifests of backends at Google Cloud.
+//! A mock of Google's token endpoint for service accounts, and manifests for Google Cloud backends.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -17,10 +17,10 @@ use tokio::task::JoinHandle;
 
 use super::manifest;
 
-/// Made for these tests; it opens nothing.
+/// A key generated for these tests. It grants no access to anything.
 const KEY_FILE: &str = include_str!("../../../crds/testdata/google/service_account.json");
 
-/// Gives out `token-1`, `token-2`, … for assertions that the account signed.
+/// Issues `token-1`, `token-2`, … in exchange for assertions signed by the service account.
 pub struct TokenEndpoint {
     address: SocketAddr,
     shared: Arc<Shared>,
@@ -29,12 +29,12 @@ pub struct TokenEndpoint {
 
 struct Shared {
     given: AtomicU64,
-    /// Requests that were not answered yet.
+    /// The number of requests that are waiting for a response.
     waiting: AtomicU64,
     expires_in: AtomicU64,
-    /// It says no.
+    /// Whether requests are rejected.
     denies: AtomicBool,
-    /// It answers nobody for now.
+    /// Whether responses are held back.
     holds: AtomicBool,
     public_key: Vec<u8>,
 }
@@ -70,12 +70,12 @@ impl TokenEndpoint {
         Self { address, shared, serving }
     }
 
-    /// How many tokens it gave.
+    /// The number of tokens issued.
     pub fn given(&self) -> u64 {
         self.shared.given.load(Ordering::SeqCst)
     }
 
-    /// How many requests wait for an answer.
+    /// The number of requests that are waiting for a response.
     pub fn waiting(&self) -> u64 {
         self.shared.waiting.load(Ordering::SeqCst)
     }
@@ -88,7 +88,7 @@ impl TokenEndpoint {
         self.shared.holds.store(holds, Ordering::SeqCst);
     }
 
-    /// The account's key file, on the disk.
+    /// Writes the service account's key file to a temporary file.
     pub fn key_file(&self) -> tempfile::NamedTempFile {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), self.key()).unwrap();
@@ -101,7 +101,7 @@ impl TokenEndpoint {
         file.to_string()
     }
 
-    /// A Secret with the account's key file, which names this endpoint, and the policy of these backends.
+    /// A Secret with a key file that points at this endpoint, and a BackendSecurityPolicy for these backends.
     pub fn policy(&self, backends: &[&str], fields: &str) -> String {
         let data = base64::prelude::BASE64_STANDARD.encode(self.key());
         let target =
@@ -127,7 +127,7 @@ spec:
     }
 }
 
-/// Gemini and Claude at this address.
+/// A Gemini backend and a Claude backend at this address.
 pub fn backends(address: &str) -> String {
     manifest::backend("gemini", "{name: GCPVertexAI}", address)
         + &manifest::backend("claude", "{name: GCPAnthropic}", address)
@@ -177,11 +177,11 @@ async fn read_body(stream: &mut TcpStream) -> Option<String> {
     }
 }
 
-/// A wrong assertion ends the task, and so gets no answer.
+/// Panics on an invalid assertion, so that the request gets no response.
 fn check(body: &str, public_key: &[u8], address: SocketAddr) {
     let assertion = body
         .strip_prefix("grant_type=urn%3Aietf%3Aparams%3Aoauth%3Agrant-type%3Ajwt-bearer&assertion=")
-        .expect("the grant of RFC 7523");
+        .expect("a JWT bearer grant (RFC 7523)");
     let (signed, signature) = assertion.rsplit_once('.').unwrap();
     let key = UnparsedPublicKey::new(&RSA_PKCS1_2048_8192_SHA256, public_key);
     key.verify(signed.as_bytes(), &BASE64.decode(signature).unwrap()).expect("signed by the account");

@@ -1,13 +1,13 @@
-//! Packages of others that tests need, installed once outside the repository.
+//! Installs third-party packages for tests, once, outside the repository.
 //!
 //! ```text
-//! <cache>/tollgate/<kind>/<name>-<hash>/         what was installed
-//!                         <name>-<hash>.lock     held while it is made, by one test of one process
-//!                         …/complete             written last: without it, it is made anew
+//! <cache>/tollgate/<kind>/<name>-<hash>/         the installed files
+//!                         <name>-<hash>.lock     held by the one test that is installing
+//!                         …/complete             written last; if it is missing, the installation is repeated
 //! ```
 //!
-//! `<cache>` is `TOLLGATE_TEST_CACHE`, or the user's cache folder. The hash is of the requirements, so that a changed pin makes a
-//! new folder.
+//! `<cache>` is `TOLLGATE_TEST_CACHE` or the user's cache directory. The hash covers the requirements, so a changed
+//! version pin gets a new directory.
 
 use std::fs::{self, File};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -16,12 +16,12 @@ use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant};
 use std::{env, io, thread};
 
-/// An installation over a slow line.
+/// Long enough for an installation over a slow network.
 const INSTALL_TIMEOUT: Duration = Duration::from_mins(15);
-/// How often a running child is asked whether it has ended.
+/// How often to check whether a child process has exited.
 const POLL: Duration = Duration::from_millis(20);
 
-/// The folder of `kind` for what `requirements` names.
+/// Returns the cache directory for a set of requirements.
 pub fn place(kind: &str, name: &str, requirements: &str) -> Result<PathBuf, String> {
     let mut hasher = DefaultHasher::new();
     requirements.hash(&mut hasher);
@@ -38,11 +38,11 @@ fn cache() -> Result<PathBuf, String> {
         .ok_or_else(|| "no cache folder: none of TOLLGATE_TEST_CACHE, XDG_CACHE_HOME, HOME is set".to_owned())
 }
 
-/// Makes what belongs in `folder` unless it is complete, one maker at a time.
+/// Runs `install` in `folder` unless it is already complete. A file lock serializes installers.
 pub fn made(folder: &Path, install: impl Fn(&Path) -> Result<(), String>) -> Result<PathBuf, String> {
     let failed = |error: io::Error| format!("{}: {error}", folder.display());
     let lock = File::create(folder.with_extension("lock")).map_err(failed)?;
-    lock.lock().map_err(failed)?; // Until `lock` is dropped, or its process ends.
+    lock.lock().map_err(failed)?; // Held until `lock` is dropped or the process exits.
     let complete = folder.join("complete");
     if !complete.exists() {
         match fs::remove_dir_all(folder) {
@@ -57,7 +57,7 @@ pub fn made(folder: &Path, install: impl Fn(&Path) -> Result<(), String>) -> Res
     Ok(folder.to_owned())
 }
 
-/// An error is what it wrote.
+/// Runs an installation command. An error contains its output.
 pub fn run(command: &mut Command) -> Result<(), String> {
     let name = command.get_program().to_string_lossy().into_owned();
     let output = finish(command, INSTALL_TIMEOUT).map_err(|error| format!("{name}: {error}"))?;
@@ -69,12 +69,12 @@ pub fn run(command: &mut Command) -> Result<(), String> {
     Err(format!("{command:?} failed: {}", text.trim()))
 }
 
-/// Runs a command to its end and gives back what it wrote; over its time it is ended.
+/// Runs a command to completion and returns its output. Kills it after `timeout`.
 pub fn finish(command: &mut Command, timeout: Duration) -> io::Result<Output> {
     let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
     let readers = [
-        reader(child.stdout.take().expect("it is piped")),
-        reader(child.stderr.take().expect("it is piped")),
+        reader(child.stdout.take().expect("stdout is piped")),
+        reader(child.stderr.take().expect("stderr is piped")),
     ];
     let deadline = Instant::now() + timeout;
     let mut late = false;
@@ -90,7 +90,7 @@ pub fn finish(command: &mut Command, timeout: Duration) -> io::Result<Output> {
     };
     let [stdout, mut stderr] = readers.map(|reader| reader.join().expect("reading does not panic"));
     if late {
-        stderr.extend_from_slice(format!("\nended: it took longer than {timeout:?}\n").as_bytes());
+        stderr.extend_from_slice(format!("\nkilled: timed out after {timeout:?}\n").as_bytes());
     }
     Ok(Output { status, stdout, stderr })
 }

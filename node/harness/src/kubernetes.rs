@@ -1,5 +1,5 @@
-//! A real API server on a real etcd, as child processes, with the custom resources that `tollgate crds` prints; and kubectl,
-//! which people use to speak to it.
+//! Runs a real kube-apiserver and etcd as child processes, with the CRDs from `tollgate crds` installed, and wraps
+//! kubectl.
 
 use std::ffi::OsStr;
 use std::fmt::Write as _;
@@ -18,24 +18,24 @@ use tempfile::TempDir;
 use super::programs::{from_conda_forge, on_path};
 use super::{Ask, Client, Process, ports, until};
 
-/// envtest's variable for a folder with kube-apiserver, etcd and kubectl.
+/// envtest's variable for a directory with kube-apiserver, etcd and kubectl.
 const FOLDER: &str = "KUBEBUILDER_ASSETS";
 /// Installed if a program is neither named by a variable nor on `PATH`.
 const PACKAGES: [&str; 3] = ["kubernetes-server=1.34.3", "kubernetes-client=1.34.3", "etcd=3.4.16"];
-/// envtest's variables for single programs.
+/// envtest's variables for individual programs.
 const ONE_BY_ONE: [(&str, &str); 3] = [
     ("kube-apiserver", "TEST_ASSET_KUBE_APISERVER"),
     ("etcd", "TEST_ASSET_ETCD"),
     ("kubectl", "TEST_ASSET_KUBECTL"),
 ];
-/// What a test that is skipped needs.
+/// The requirements to print when a test is skipped.
 pub const NEEDS: &str = "kube-apiserver, etcd and kubectl on PATH or in KUBEBUILDER_ASSETS, or micromamba";
-/// Kinds of others, which no `tollgate crds` prints.
+/// Third-party CRDs, which `tollgate crds` does not print.
 const OTHERS: &str = include_str!("kubernetes_kinds.yaml");
 const TOKEN: &str = "a-token-of-the-tests";
-/// Of a user who may do little.
+/// The token of a user with restricted permissions.
 const LITTLE_TOKEN: &str = "another-token-of-the-tests";
-/// That user's role: no Secrets, Services or Pods.
+/// That user's role, which has no access to Secrets, Services or Pods.
 const LITTLE: &str = "\
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
@@ -53,14 +53,14 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: little}
 subjects: [{apiGroup: rbac.authorization.k8s.io, kind: User, name: little}]
 ";
 
-/// Where the programs are.
+/// The paths of the programs.
 struct Programs {
     server: PathBuf,
     etcd: PathBuf,
     kubectl: PathBuf,
 }
 
-/// A running API server. Dropped, it is ended.
+/// A running API server and etcd, which are killed when dropped.
 pub struct Kubernetes {
     programs: Programs,
     folder: TempDir,
@@ -71,7 +71,7 @@ pub struct Kubernetes {
 }
 
 impl Programs {
-    /// An error says which is not there: a reason to skip.
+    /// Finds or installs the programs. An error names the missing one and is a reason to skip the test.
     fn find() -> Result<Self, String> {
         let folder = std::env::var_os(FOLDER).filter(|folder| !folder.is_empty()).map(PathBuf::from);
         let find = |(program, variable): (&str, &str)| {
@@ -81,7 +81,7 @@ impl Programs {
                 let installed = from_conda_forge("kubernetes", &PACKAGES);
                 installed.map(|folder| folder.join(program)).map_err(|error| format!("{missing}; {error}"))
             })?;
-            path.is_file().then_some(path.clone()).ok_or_else(|| format!("{} is not there", path.display()))
+            path.is_file().then_some(path.clone()).ok_or_else(|| format!("{} does not exist", path.display()))
         };
         let [server, etcd, kubectl] = ONE_BY_ONE.map(find);
         Ok(Self { server: server?, etcd: etcd?, kubectl: kubectl? })
@@ -89,7 +89,7 @@ impl Programs {
 }
 
 impl Kubernetes {
-    /// Starts both, and installs the kinds. An error is a reason to skip.
+    /// Starts etcd and the API server, and installs the CRDs. An error is a reason to skip the test.
     pub async fn start() -> Result<Self, String> {
         let programs = Programs::find()?;
         let folder = tempfile::tempdir().unwrap();
@@ -118,12 +118,12 @@ impl Kubernetes {
         Ok(kubernetes)
     }
 
-    /// The file that says how to reach it.
+    /// The path of the admin kubeconfig.
     pub fn kubeconfig(&self) -> String {
         self.path("kubeconfig").to_str().unwrap().to_owned()
     }
 
-    /// The same for somebody who may see no Secrets.
+    /// The path of a kubeconfig for a user who cannot read Secrets.
     pub fn kubeconfig_without_secrets(&self) -> String {
         self.apply(LITTLE);
         let all = fs::read_to_string(self.path("kubeconfig")).unwrap();
@@ -131,12 +131,12 @@ impl Kubernetes {
         self.path("little").to_str().unwrap().to_owned()
     }
 
-    /// Kills the API server, and nothing else.
+    /// Kills the API server and leaves etcd running.
     pub fn pause(&mut self) {
         end(&mut self.server.take().unwrap());
     }
 
-    /// Starts it again, and waits until it answers.
+    /// Starts the API server and waits until it is ready.
     pub async fn resume(&mut self) {
         let etcd = format!("http://{}", self.etcd.address);
         let server = Command::new(&self.programs.server)
@@ -149,7 +149,7 @@ impl Kubernetes {
             .args(["--service-account-signing-key-file", "server.key"])
             .args(["--service-cluster-ip-range", "127.96.0.0/24"])
             .args(["--advertise-address", "127.0.0.1", "--endpoint-reconciler-type", "none"])
-            // No controller manager runs that would create a Pod's service account.
+            // There is no controller manager to create the service accounts of Pods.
             .args(["--disable-admission-plugins", "ServiceAccount"])
             .current_dir(self.folder.path())
             .stdout(Stdio::null())
@@ -183,7 +183,7 @@ impl Kubernetes {
     async fn install(&self) {
         let (code, ours) = Process::run(&["crds"], &[]).await;
         assert_eq!(code, 0, "{ours}");
-        // Those of others first: they are what ours refer to.
+        // Third-party CRDs come first, because Tollgate's resources refer to them.
         self.kubectl(&["apply", "--server-side", "-f", "-"], OTHERS);
         let said = self.kubectl(&["apply", "--server-side", "-f", "-"], &ours);
         assert!(!said.contains("Warning"), "{said}");
@@ -191,12 +191,12 @@ impl Kubernetes {
         self.kubectl(&established, "");
     }
 
-    /// Runs kubectl, which has to do it: what it said.
+    /// Runs kubectl and returns its output. Panics if it fails.
     pub fn kubectl(&self, arguments: &[&str], input: &str) -> String {
         self.try_kubectl(arguments, input).unwrap_or_else(|said| panic!("kubectl {arguments:?}: {said}"))
     }
 
-    /// A client of many requests at once, which kubectl is not.
+    /// A client for concurrent requests, which kubectl cannot make.
     pub async fn client(&self) -> kube::Client {
         let _another_test_may_have_done_so = rustls::crypto::ring::default_provider().install_default();
         let read = Kubeconfig::read_from(self.path("kubeconfig")).unwrap();
@@ -204,17 +204,17 @@ impl Kubernetes {
         kube::Client::try_from(config).unwrap()
     }
 
-    /// Applies a manifest as people do.
+    /// Applies a manifest with `kubectl apply`.
     pub fn apply(&self, manifest: &str) {
         self.kubectl(&["apply", "-f", "-"], manifest);
     }
 
-    /// An object as it is there now.
+    /// Gets the current state of an object.
     pub fn object(&self, kind: &str, name: &str) -> Value {
         serde_json::from_str(&self.kubectl(&["get", kind, name, "-o", "json"], "")).unwrap()
     }
 
-    /// Waits until the newest generation of an object has a condition with this status, and gives it.
+    /// Waits until the object's latest generation has a condition with this type and status, and returns the condition.
     pub async fn condition(&self, (kind, name): (&str, &str), says: (&str, &str)) -> Value {
         until(&format!("{kind} {name} to be {says:?}"), async || {
             let object = self.object(kind, name);
@@ -226,7 +226,7 @@ impl Kubernetes {
         .await
     }
 
-    /// Takes an object away behind the back of the API server, and has etcd forget all that was before.
+    /// Deletes an object directly in etcd, bypassing the API server, and compacts etcd's history.
     pub async fn forget(&self, path: &str) {
         let all = json!({"key": BASE64.encode("/"), "range_end": BASE64.encode("0"), "keys_only": true});
         let all = self.ask_etcd("range", &all).await;
@@ -248,7 +248,7 @@ impl Kubernetes {
         self.etcd.send(&ask).await.expect(200).json()
     }
 
-    /// The same; an error is what it said.
+    /// Runs kubectl. Both `Ok` and `Err` contain its output.
     pub fn try_kubectl(&self, arguments: &[&str], input: &str) -> Result<String, String> {
         let mut kubectl = Command::new(&self.programs.kubectl)
             .args(["--kubeconfig".as_ref(), self.path("kubeconfig").as_os_str()])
@@ -278,7 +278,7 @@ impl Drop for Kubernetes {
     }
 }
 
-/// Creates an object. An error says why the API server refuses.
+/// Creates an object. An error is the API server's reason for rejecting it.
 pub async fn create(client: &kube::Client, path: &str, object: &Value) -> Result<(), String> {
     let request = http::Request::post(path).header("content-type", "application/json");
     let request = request.body(object.to_string().into_bytes()).unwrap();

@@ -1,4 +1,4 @@
-# Kinds of Gateway API and Envoy Gateway as far as the tests need them: any spec, and a status whose lists merge as theirs do.
+# Minimal Gateway API and Envoy Gateway CRDs for tests. Any spec is accepted, and status lists merge as in the real CRDs.
 ---
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition

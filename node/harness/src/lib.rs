@@ -1,14 +1,14 @@
-//! What the tests through the real binary stand on: the gateway and the provider simulator as child processes, a client
-//! that sees every byte and every cut, and manifests as a user would write them.
+//! The harness for end-to-end tests: the gateway and the provider simulator as child processes, a low-level HTTP
+//! client, and manifest builders.
 //!
 //! ```text
-//! Ask ─▶ Client ─▶ Gateway (tollgate run) ─▶ Simulator (tollgate simulate-provider) ─▶ stats, requests
-//!                      └── log lines, /v1/ledger, /v1/status, /metrics
+//! TestRequest ─▶ Client ─▶ Gateway (tollgate run) ─▶ Simulator (tollgate simulate-provider) ─▶ stats, requests
+//!                              └── log lines, /v1/ledger, /v1/status, /metrics
 //! ```
 //!
-//! Nothing sleeps to let something happen: [`until`] asks again and again, up to [`PATIENCE`].
+//! Tests do not sleep to wait for an event: [`until`] polls for up to `WAIT_TIMEOUT`.
 
-#![expect(clippy::unwrap_used, reason = "what can't be unwrapped fails the test")]
+#![expect(clippy::unwrap_used, reason = "a failed unwrap fails the test")]
 #![expect(clippy::missing_panics_doc, reason = "a panic is how the harness fails a test")]
 #![expect(
     missing_docs,
@@ -55,8 +55,8 @@ pub use gateway::Gateway;
 pub use process::Process;
 pub use simulator::Simulator;
 
-/// What has not happened by then never will. Far above what anything takes, since tests share a busy machine.
-/// Below the shortest default timeout, 60 s, so a test of a shorter timeout fails if the default applies instead.
+/// The limit for every wait. It is generous because tests share a busy machine. It is below the gateway's shortest
+/// default timeout (60 s), so a test of a shorter timeout fails if the default applies instead.
 pub const PATIENCE: Duration = Duration::from_secs(55);
 const POLL: Duration = Duration::from_millis(10);
 
@@ -67,14 +67,14 @@ pub fn binary() -> PathBuf {
     std::env::var_os("CARGO_BIN_EXE_tollgate").map_or_else(beside_deps, PathBuf::from)
 }
 
-/// Asks until there is an answer.
+/// Polls until `poll` returns a value. Panics after `WAIT_TIMEOUT`.
 pub async fn until<T>(what: &str, mut look: impl AsyncFnMut() -> Option<T>) -> T {
     let deadline = Instant::now() + PATIENCE;
     loop {
         if let Some(found) = look().await {
             return found;
         }
-        assert!(Instant::now() < deadline, "not within {PATIENCE:?}: {what}");
+        assert!(Instant::now() < deadline, "timed out after {PATIENCE:?} waiting for: {what}");
         tokio::time::sleep(POLL).await;
     }
 }

@@ -1,4 +1,4 @@
-//! Manifests, a resource at a time, as text that a user would write.
+//! Functions that return the YAML of individual resources, as a user would write it.
 
 /// A Gateway with its class.
 pub const GATEWAY: &str = "\
@@ -15,12 +15,12 @@ spec:
   listeners: [{name: http, protocol: HTTP, port: 1975}]
 ";
 
-/// A backend at a plain address. `schema` is YAML, such as `{name: OpenAI}`.
+/// A backend at a `host:port` address. `schema` is YAML, such as `{name: OpenAI}`.
 pub fn backend(name: &str, schema: &str, address: &str) -> String {
     backend_with(name, schema, address, "")
 }
 
-/// The same with further fields of the spec, a line each.
+/// Like `backend`, with additional spec fields, one per line.
 pub fn backend_with(name: &str, schema: &str, address: &str, fields: &str) -> String {
     format!(
         "---
@@ -34,7 +34,7 @@ spec:
     )
 }
 
-/// What an API key is for: type and field of a BackendSecurityPolicy.
+/// The kind of API key, which selects the type and field of a BackendSecurityPolicy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyOf {
     OpenAi,
@@ -42,12 +42,12 @@ pub enum KeyOf {
     Anthropic,
 }
 
-/// The key of a backend: a Secret and its policy.
+/// A backend's API key: a Secret and a BackendSecurityPolicy.
 pub fn key(backend: &str, of: KeyOf, key: &str) -> String {
     key_with(backend, of, key, "")
 }
 
-/// The same with further fields of the policy's spec, a line each.
+/// Like `key`, with additional fields of the policy's spec, one per line.
 pub fn key_with(backend: &str, of: KeyOf, key: &str, fields: &str) -> String {
     let (kind, field) = match of {
         KeyOf::OpenAi => ("APIKey", "apiKey"),
@@ -72,17 +72,17 @@ spec:
     )
 }
 
-/// A backend that speaks OpenAI's dialect, with a key.
+/// An OpenAI backend with an API key.
 pub fn openai(name: &str, address: &str) -> String {
     backend(name, "{name: OpenAI}", address) + &key(name, KeyOf::OpenAi, "key-of-the-backend")
 }
 
-/// A backend that speaks Anthropic's dialect, with a key.
+/// An Anthropic backend with an API key.
 pub fn anthropic(name: &str, address: &str) -> String {
     backend(name, "{name: Anthropic}", address) + &key(name, KeyOf::Anthropic, "key-of-the-backend")
 }
 
-/// A route. `rules` is made of [`rule`]s; `fields` are further fields of the spec, a line each.
+/// A route. `rules` is a concatenation of [`rule`]s, and `fields` holds additional spec fields, one per line.
 pub fn route(name: &str, fields: &str, rules: &str) -> String {
     format!(
         "---
@@ -96,8 +96,8 @@ spec:
     )
 }
 
-/// A rule for one model. `backends` is the inside of a YAML list: `{name: a, priority: 1}, {name: b}`; `fields` are
-/// further fields of the rule, in YAML's flow style.
+/// A rule for one model. `backends` holds the items of a YAML list, such as `{name: a, priority: 1}, {name: b}`.
+/// `fields` holds additional fields of the rule, in YAML flow style.
 pub fn rule(model: &str, backends: &str, fields: &str) -> String {
     let comma = if fields.is_empty() { "" } else { ", " };
     format!(

@@ -1,14 +1,14 @@
-//! Manifests of the tests' gateways: the resources that a user would write, a piece at a time.
+//! A builder for a complete gateway manifest.
 
 use std::fmt::Write as _;
 
-/// Grows by resource; [`Manifest::text`] is what a file holds.
+/// Accumulates resources and rules. [`Manifest::text`] returns the YAML.
 pub struct Manifest {
     resources: String,
     rules: Vec<String>,
 }
 
-/// How a backend is spoken to.
+/// A backend's API, address and credential.
 pub struct Backend<'a> {
     pub name: &'a str,
     /// `OpenAI`, `Anthropic`, `Cohere`, `GCPVertexAI` or `AWSBedrock`.
@@ -18,14 +18,14 @@ pub struct Backend<'a> {
     pub key: Key<'a>,
 }
 
-/// How the gateway identifies itself to a backend.
+/// How the gateway authenticates to a backend.
 #[derive(Clone, Copy)]
 pub enum Key<'a> {
     /// `Authorization: Bearer`.
     Bearer(&'a str),
     /// `x-api-key`.
     Anthropic(&'a str),
-    /// Signed with this secret.
+    /// SigV4 with this secret access key.
     Amazon(&'a str),
 }
 
@@ -34,7 +34,7 @@ impl Manifest {
         Self { resources: GATEWAY.to_owned(), rules: Vec::new() }
     }
 
-    /// A backend with its service and its key.
+    /// Adds a backend with its endpoint and credential.
     pub fn backend(mut self, backend: &Backend<'_>) -> Self {
         let Backend { name, schema, url, key } = backend;
         let (host, port) = url.trim_start_matches("http://").rsplit_once(':').expect("a URL with a port");
@@ -53,7 +53,7 @@ impl Manifest {
                 ),
             ),
         };
-        // Gemini with a key is Google's Gemini API.
+        // `GCPVertexAI` with an API key means Google's Gemini API.
         let prefix = match *schema {
             "GCPVertexAI" => "/v1beta",
             "Cohere" => "/v2",
@@ -90,7 +90,8 @@ spec: {{targetRefs: [{{group: aigateway.envoyproxy.io, kind: AIServiceBackend, n
         self
     }
 
-    /// A rule for one model; the first backend is asked first. `extra`: more fields of the rule, in YAML's flow style.
+    /// Adds a rule for one model, with `backends` in priority order. `extra` holds additional fields of the rule, in
+    /// YAML flow style.
     pub fn rule(mut self, model: &str, backends: &[&str], extra: &str) -> Self {
         let references: Vec<String> = backends
             .iter()
@@ -104,7 +105,7 @@ spec: {{targetRefs: [{{group: aigateway.envoyproxy.io, kind: AIServiceBackend, n
         self
     }
 
-    /// The file.
+    /// Returns the manifest as YAML.
     pub fn text(&self) -> String {
         let routes = self.rules.chunks(MOST_RULES).enumerate();
         let routes = routes.map(|(at, rules)| format!("---\n{}{}", route(at), rules.concat()));
@@ -126,7 +127,7 @@ spec:
   listeners: [{name: http, protocol: HTTP, port: 1975}]
 ";
 
-/// A route takes no more.
+/// The maximum number of rules in one route.
 const MOST_RULES: usize = 15;
 
 fn route(number: usize) -> String {

@@ -24,7 +24,7 @@ use tokio::task::{JoinHandle, JoinSet};
 pub enum Framing {
     Length,
     Chunked,
-    /// By closing the connection, which HTTP/2 does not have.
+    /// Delimited by closing the connection, which is not possible in HTTP/2.
     Close,
     Gzip,
 }
@@ -34,7 +34,7 @@ pub enum Framing {
 pub enum Step {
     Data(Bytes),
     Pause(Duration),
-    /// Waits until the test sets it.
+    /// Waits until the test sets the gate.
     Gate(Arc<SetOnce<()>>),
 }
 
@@ -116,7 +116,7 @@ impl Script {
         self
     }
 
-    /// All of its data, uncompressed.
+    /// The complete, uncompressed body.
     pub fn body(&self) -> Vec<u8> {
         let data = self
             .steps

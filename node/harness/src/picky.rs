@@ -1,4 +1,4 @@
-//! An upstream that imitates OpenAI and refuses requests with fields that it does not know, as many do.
+//! An OpenAI-compatible upstream that rejects requests with unknown fields, as many providers do.
 
 use std::sync::{Arc, Mutex};
 
@@ -6,7 +6,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 
-/// A running upstream. Dropped, it is gone.
+/// A running upstream, which stops when dropped.
 pub struct Picky {
     /// `host:port`.
     pub address: String,
@@ -14,11 +14,11 @@ pub struct Picky {
     serving: JoinHandle<()>,
 }
 
-/// Whole, or one event of a stream.
+/// Serves as a complete response or as one stream event.
 const ANSWER: &str = r#"{"id":"c","object":"chat.completion","created":1,"model":"m","choices":[{"index":0,"message":{"role":"assistant","content":"ok"},"delta":{"content":"ok"},"finish_reason":"stop"}],"usage":{"prompt_tokens":9,"completion_tokens":5,"total_tokens":14}}"#;
 
 impl Picky {
-    /// It does not know these fields.
+    /// Starts an upstream that rejects the `unknown` fields.
     pub async fn start(unknown: &'static [&'static str]) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
@@ -34,7 +34,7 @@ impl Picky {
         Self { address, bodies, serving }
     }
 
-    /// What it was sent, in order.
+    /// The request bodies received, in order.
     pub fn bodies(&self) -> Vec<String> {
         self.bodies.lock().unwrap().clone()
     }

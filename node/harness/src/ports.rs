@@ -5,7 +5,7 @@ use std::ops::Range;
 
 /// Below the ephemeral range, so the kernel never assigns one of these to another socket.
 const PORTS: Range<u16> = 20_000..25_000;
-/// The UDP port this far above a port is its lock across test processes.
+/// A port is locked across test processes by binding the UDP port at this offset from it.
 const LOCK_OFFSET: u16 = 5_000;
 
 /// A free loopback port that no other test gets until this process exits.

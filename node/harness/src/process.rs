@@ -1,4 +1,4 @@
-//! The binary as a child process: what it writes is kept, and it ends with the test.
+//! Runs `tollgate` as a child process, captures its output, and kills it when the test ends.
 
 use std::io::{BufRead, BufReader, Read};
 use std::path::Path;
@@ -8,22 +8,22 @@ use std::thread;
 
 use super::until;
 
-/// A running `tollgate`. Dropped, it is ended.
+/// A running `tollgate`, which is killed when dropped.
 pub struct Process {
     child: Child,
     lines: Arc<Mutex<Vec<String>>>,
-    /// Where a node keeps its data, unless it is told another place.
+    /// The node's data directory, unless `--data` overrides it.
     _data: tempfile::TempDir,
 }
 
 impl Process {
-    /// Starts `tollgate` with these arguments, and with these variables on top of an environment without any that it
-    /// reads.
+    /// Starts `tollgate` with these arguments and environment variables. Inherited variables that it reads are removed
+    /// first.
     pub fn start(arguments: &[&str], variables: &[(&str, &str)]) -> Self {
         Self::start_binary(&crate::binary(), arguments, variables)
     }
 
-    /// The same with another build of `tollgate`.
+    /// Like `start`, using another `tollgate` binary.
     pub fn start_binary(binary: &Path, arguments: &[&str], variables: &[(&str, &str)]) -> Self {
         let mut command = Command::new(binary);
         for (name, _) in std::env::vars_os() {
@@ -58,7 +58,7 @@ impl Process {
             .args(arguments)
             .env("TOLLGATE_DATA", data.path())
             .envs(variables.iter().copied())
-            .env("NO_COLOR", "1") // Escape sequences in the lines would hide what is looked for.
+            .env("NO_COLOR", "1") // Escape sequences would break matching on the output.
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
@@ -70,21 +70,21 @@ impl Process {
         Self { child, lines, _data: data }
     }
 
-    /// Runs a command to its end: its exit code and what it wrote.
+    /// Runs a command to completion, and returns its exit code and output.
     pub async fn run(arguments: &[&str], variables: &[(&str, &str)]) -> (i32, String) {
         let mut process = Self::start(arguments, variables);
         let status = process.ended().await;
-        (status.code().expect("no signal ended it"), process.output())
+        (status.code().expect("the process was not killed by a signal"), process.output())
     }
 
-    /// The word that follows `words` in a line that it wrote, or will write.
+    /// Waits for an output line that contains `words`, and returns the word that follows them.
     pub async fn announced(&mut self, words: &str) -> String {
         until(words, async || {
             let found = self.find(words);
             if found.is_none() && self.child.try_wait().unwrap().is_some() {
                 self.drained().await;
                 let found = self.find(words);
-                assert!(found.is_some(), "ended without `{words}`:\n{}", self.output());
+                assert!(found.is_some(), "exited without printing `{words}`:\n{}", self.output());
                 return found;
             }
             found
@@ -92,12 +92,12 @@ impl Process {
         .await
     }
 
-    /// Everything that it wrote so far.
+    /// All output so far.
     pub fn output(&self) -> String {
         self.lines.lock().unwrap().join("\n")
     }
 
-    /// By which the kernel knows it.
+    /// The process id.
     pub fn id(&self) -> u32 {
         self.child.id()
     }
@@ -108,21 +108,21 @@ impl Process {
         assert!(sent.unwrap().success());
     }
 
-    /// How many files it may have open from now on.
+    /// Sets the process's limit on open files.
     pub fn limit_files(&self, most: u32) {
         let (id, limit) = (self.child.id().to_string(), format!("--nofile={most}:"));
         let set = Command::new("prlimit").args(["--pid", &id, &limit]).status();
         assert!(set.unwrap().success());
     }
 
-    /// How long a file may become from now on: a write beyond it fails, as on a full disk.
+    /// Sets the process's file size limit. Writes beyond it fail, as on a full disk.
     pub fn limit_file_size(&self, most: &str) {
         let (id, limit) = (self.child.id().to_string(), format!("--fsize={most}:"));
         let set = Command::new("prlimit").args(["--pid", &id, &limit]).status();
         assert!(set.unwrap().success());
     }
 
-    /// Waits until it has ended by itself, and until all that it wrote is here.
+    /// Waits until the process has exited and all of its output has been read.
     pub async fn ended(&mut self) -> ExitStatus {
         let status = until("the end of the process", async || self.child.try_wait().unwrap()).await;
         self.drained().await;

@@ -1,4 +1,4 @@
-//! A proxy that opens tunnels (HTTP CONNECT), for who knows its login where it has one. Every name is this machine to it.
+//! An HTTP CONNECT proxy with optional Basic authentication. It treats every host name as 127.0.0.1.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
@@ -9,7 +9,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 
-/// A running proxy. Dropped, it is gone.
+/// A running proxy, which stops when dropped.
 pub struct Proxy {
     pub address: SocketAddr,
     asked: Arc<Mutex<Vec<String>>>,
@@ -39,13 +39,13 @@ impl Proxy {
         Self { address, asked, serving }
     }
 
-    /// Where it was asked to go since the last time, in order.
+    /// Returns the CONNECT targets requested since the last call, in order.
     pub fn asked(&self) -> Vec<String> {
         std::mem::take(&mut *self.asked.lock().unwrap())
     }
 }
 
-/// Consents to every port but 1, then copies.
+/// Opens a tunnel to any port except 1, which is forbidden, and copies data in both directions.
 async fn tunnelled(mut stream: TcpStream, wanted: Option<String>, asked: Arc<Mutex<Vec<String>>>) {
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {

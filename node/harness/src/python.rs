@@ -1,4 +1,4 @@
-//! Python packages for the tests, each set in a virtual environment of its own outside the repository.
+//! Installs Python packages for tests. Each set gets its own virtual environment outside the repository.
 //!
 //! ```text
 //! <cache>/tollgate/test-venvs/uv-<hash>/             python3 -m venv, pip install uv: once
@@ -12,16 +12,16 @@ use std::{env, fs};
 
 use super::install::{finish, made, place, run};
 
-/// The installer that prepares the others.
+/// The package installer for all other environments.
 const UV: &str = "uv==0.13.9";
 const VENVS: &str = "test-venvs";
-/// An environment that is ready.
+/// A prepared virtual environment.
 pub struct Venv {
     python: PathBuf,
     bytecode: PathBuf,
 }
 
-/// What a script needs to run.
+/// A script and the settings to run it with.
 pub struct Script<'a> {
     /// File name under `tests/python`.
     pub name: &'a str,
@@ -30,8 +30,8 @@ pub struct Script<'a> {
 }
 
 impl Venv {
-    /// The environment for `tests/python/requirements/<name>.txt`, made if it is not there yet. An error says why it
-    /// can't be had: a reason to skip.
+    /// Returns the environment for `tests/python/requirements/<name>.txt`, creating it if needed. An error is a reason
+    /// to skip the test.
     pub fn prepare(name: &str) -> Result<Self, String> {
         let file = scripts().join("requirements").join(format!("{name}.txt"));
         let requirements =
@@ -49,13 +49,13 @@ impl Venv {
         Ok(Self { python: python(&venv), bytecode: venv.with_file_name("bytecode") })
     }
 
-    /// The interpreter with a script of `tests/python`, not started yet.
+    /// Returns the command that runs a script in `tests/python`.
     pub fn command(&self, script: &str) -> Command {
         let mut command = Command::new(&self.python);
         command.arg(scripts().join(script)).env("PYTHONUNBUFFERED", "1");
         // Bytecode is cached outside the repository: compiling a client library takes seconds.
         command.env_remove("PYTHONDONTWRITEBYTECODE").env("PYTHONPYCACHEPREFIX", &self.bytecode);
-        // Settings of the user's own for these clients would change what is tested.
+        // The user's own client and proxy settings would affect the test.
         for (name, _) in env::vars_os() {
             let text = name.to_string_lossy();
             if ["OPENAI_", "ANTHROPIC_"].iter().any(|prefix| text.starts_with(prefix))
@@ -67,7 +67,7 @@ impl Venv {
         command
     }
 
-    /// Runs a script to its end. An error is what it wrote.
+    /// Runs a script to completion. Both `Ok` and `Err` contain its output.
     pub fn run(&self, script: &Script<'_>) -> Result<String, String> {
         let mut command = self.command(script.name);
         command.envs(script.environment.iter().copied());

@@ -1,22 +1,22 @@
-//! A gateway with a backend of every schema, all of them at one simulator.
+//! A gateway with one backend per schema, all served by one simulator.
 
 use super::google::TokenEndpoint;
 use super::manifest::{GATEWAY, KeyOf, anthropic, backend, key, openai, route, rule};
 use super::{Gateway, Simulator};
 
-/// The pair of keys that requests for Amazon are signed with.
+/// The AWS access key that signs Bedrock requests, as `ID:SECRET`.
 const AMAZONS_KEY: &str = "AKIATEST:a+secret/that=signs";
 
-/// What a test has running.
+/// The processes of a test.
 pub struct Bed {
     pub simulator: Simulator,
     pub gateway: Gateway,
     _tokens: TokenEndpoint,
 }
 
-/// Models are served by the backends of these names: `openai`, `azure`, `anthropic`, `vertex`, `gemini` (by a key),
-/// `claude-gcp`, `bedrock`, `claude-aws`, `openai-aws`, `cohere`, `typesafe`; of several, the first is asked first. `more` are
-/// further resources.
+/// Starts a test bed. `models` maps each model to a space-separated list of backends, in priority order. The backends
+/// are `openai`, `azure`, `anthropic`, `vertex`, `gemini` (with an API key), `claude-gcp`, `bedrock`, `claude-aws`,
+/// `openai-aws`, `cohere` and `typesafe`. `more` holds additional resources.
 pub async fn bed(models: &[(&str, &str)], more: &str) -> Bed {
     let simulator = Simulator::start(&["--aws-key", AMAZONS_KEY]).await;
     let tokens = TokenEndpoint::start(3_600).await;

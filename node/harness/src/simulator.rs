@@ -1,4 +1,4 @@
-//! The provider simulator as a child process, and what it saw and counted.
+//! The provider simulator as a child process, with access to its stats and recorded requests.
 
 use serde_json::Value;
 
@@ -11,7 +11,7 @@ pub struct Simulator {
 }
 
 impl Simulator {
-    /// Starts one with further arguments.
+    /// Starts a simulator with additional arguments.
     pub async fn start(arguments: &[&str]) -> Self {
         let mut all = vec!["simulate-provider", "--listen", "127.0.0.1:0"];
         all.extend(arguments);
@@ -29,27 +29,27 @@ impl Simulator {
         self.client.address.port()
     }
 
-    /// What it counted, of all models.
+    /// The counts for all models.
     pub async fn total(&self) -> Value {
         self.stats().await["total"].take()
     }
 
-    /// What it counted of one model.
+    /// The counts for one model.
     pub async fn model(&self, name: &str) -> Value {
         self.stats().await["models"][name].take()
     }
 
-    /// How many requests for this model arrived.
+    /// The number of requests received for this model.
     pub async fn asked(&self, model: &str) -> u64 {
         self.model(model).await["requests"].as_u64().unwrap_or(0)
     }
 
-    /// The last request that arrived, as it came.
+    /// The most recent request.
     pub async fn last_request(&self) -> Value {
         self.requests().await.pop().unwrap()
     }
 
-    /// The last hundred requests that arrived, as they came.
+    /// The 100 most recent requests.
     pub async fn requests(&self) -> Vec<Value> {
         let answer = self.client.send(&Ask::get("/simulate/requests")).await;
         let Value::Array(requests) = answer.expect(200).json()["requests"].take() else {
@@ -58,7 +58,7 @@ impl Simulator {
         requests
     }
 
-    /// Forgets what it counted, and plays this script from now on.
+    /// Resets the stats and replaces the failure script.
     pub async fn play(&self, script: &str) {
         let path = format!("/simulate/reset?fail={script}");
         self.client.send(&Ask::post(&path, "")).await.expect(200);

@@ -1,4 +1,4 @@
-//! Certificates for tests, and TLS in front of the simulator.
+//! Test certificates, and a TLS terminator for the simulator.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use super::Simulator;
 
-/// Signs certificates for the tests.
+/// A certificate authority for tests.
 pub struct Authority {
     issuer: CertifiedIssuer<'static, KeyPair>,
 }
@@ -44,7 +44,7 @@ impl Authority {
         Identity { certificate: certificate.pem(), key: key.serialize_pem() }
     }
 
-    /// A client's side, which trusts this authority alone and offers these protocols.
+    /// A TLS client that trusts only this authority and offers these ALPN protocols.
     pub fn connector(&self, protocols: &[&str]) -> TlsConnector {
         let mut roots = RootCertStore::empty();
         roots.add(self.issuer.der().clone()).unwrap();
@@ -58,14 +58,14 @@ impl Authority {
     }
 }
 
-/// Ends TLS in front of the simulator. Dropped, it is gone.
+/// Terminates TLS in front of the simulator. Stops when dropped.
 pub struct Front {
     pub port: u16,
     serving: JoinHandle<()>,
 }
 
 impl Front {
-    /// It takes these protocols of those that are offered.
+    /// Starts a terminator that accepts these ALPN protocols.
     pub async fn start(identity: &Identity, simulator: &Simulator, protocols: &[&str]) -> Self {
         let chain = CertificateDer::from_pem_slice(identity.certificate.as_bytes()).unwrap();
         let key = PrivateKeyDer::from_pem_slice(identity.key.as_bytes()).unwrap();
@@ -87,7 +87,7 @@ impl Front {
                 let acceptor = acceptor.clone();
                 connections.spawn(async move {
                     let Ok(mut stream) = acceptor.accept(stream).await else {
-                        return; // The name was not the right one.
+                        return; // The client rejected the certificate's name.
                     };
                     let mut behind = TcpStream::connect(behind).await.unwrap();
                     let _either_side_left = tokio::io::copy_bidirectional(&mut stream, &mut behind).await;

@@ -1,4 +1,4 @@
-//! An issuer of tokens.
+//! Signs JWTs for tests.
 
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
@@ -11,7 +11,7 @@ pub fn key_pair() -> Ed25519KeyPair {
     Ed25519KeyPair::from_pkcs8(document.as_ref()).unwrap()
 }
 
-/// A token with these claims.
+/// Signs a JWT with these claims.
 pub fn token(pair: &Ed25519KeyPair, kid: &str, claims: &Value) -> String {
     let part = |json: &Value| BASE64.encode(json.to_string());
     let text = format!("{}.{}", part(&json!({"alg": "EdDSA", "kid": kid})), part(claims));
@@ -19,7 +19,7 @@ pub fn token(pair: &Ed25519KeyPair, kid: &str, claims: &Value) -> String {
     format!("{text}.{signature}")
 }
 
-/// What others verify them with.
+/// The JWKS that verifies the tokens.
 pub fn keys(pair: &Ed25519KeyPair) -> Value {
     let key = BASE64.encode(pair.public_key());
     json!({"keys": [{"kty": "OKP", "crv": "Ed25519", "kid": "1", "x": key}]})

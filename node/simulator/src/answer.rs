@@ -1,4 +1,4 @@
-//! What the simulator answers: thought, text or tool calls, token by token, within the request's bounds.
+//! Generates model output (reasoning, text or tool calls) as tokens, within the request's limits.
 
 use serde_json::{Deserializer, Map, Value};
 
@@ -7,11 +7,11 @@ use super::schema;
 use super::text::{greeting, mix, prose};
 use super::tokens;
 
-/// How the simulator speaks.
+/// Settings for generating output.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Voice {
     pub(crate) seed: u64,
-    /// Tokens of an answer in prose.
+    /// The length of a text response, in tokens.
     pub(crate) tokens: u64,
     pub(crate) chunk_tokens: usize,
     pub(crate) persona: Persona,
@@ -19,9 +19,9 @@ pub(crate) struct Voice {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Persona {
-    /// Prose without meaning, of a stated length.
+    /// Meaningless text of a configured length.
     Filler,
-    /// The built-in demo model: says what it is and echoes the question.
+    /// The built-in demo model, which introduces itself and echoes the user's message.
     Demo,
 }
 
@@ -31,7 +31,7 @@ pub(crate) struct Answer {
     pub(crate) finish: Finish,
 }
 
-/// A part's tokens; together they are its text.
+/// One part of a completion. Its tokens concatenate to its text.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Part {
     Reasoning(Vec<String>),
@@ -41,7 +41,7 @@ pub(crate) enum Part {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Call {
-    /// Unique in the answer; each dialect puts its own prefix before it.
+    /// Unique within the completion. Each dialect adds its own prefix.
     pub(crate) id: String,
     pub(crate) name: String,
     pub(crate) name_tokens: u64,
@@ -56,7 +56,7 @@ pub(crate) enum Finish {
     Tools,
 }
 
-/// Tokens by kind. `input` includes cached and cache-written tokens, `output` includes reasoning.
+/// Token counts by kind. `input` includes cache reads and writes, and `output` includes reasoning.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Usage {
     pub(crate) input: u64,
@@ -104,7 +104,7 @@ impl Part {
     }
 }
 
-/// The answer that belongs to this request, this seed, and no other.
+/// Generates a completion. The result depends only on the request and the seed.
 pub(crate) fn answer(ask: &Ask, voice: &Voice, fingerprint: u64) -> Answer {
     let seed = mix(voice.seed, fingerprint);
     let mut parts = Vec::new();
@@ -127,7 +127,7 @@ pub(crate) fn answer(ask: &Ask, voice: &Voice, fingerprint: u64) -> Answer {
     }
 }
 
-/// The tools to call, with their arguments: what the user has written out, or else examples.
+/// Returns the tool calls to make: those written out in the user's message, or else calls with example arguments.
 fn chosen_calls(ask: &Ask) -> Vec<(&Tool, Map<String, Value>)> {
     if ask.after_tool || ask.tools.is_empty() {
         return Vec::new();
@@ -153,7 +153,7 @@ fn chosen_calls(ask: &Ask) -> Vec<(&Tool, Map<String, Value>)> {
     written
 }
 
-/// Calls in the user's own words: the name of a tool, and behind it an object, as in `get_weather {"city": "Oslo"}`.
+/// Parses calls from the user's message: a tool name followed by a JSON object, as in `get_weather {"city": "Oslo"}`.
 fn written_calls(ask: &Ask) -> Vec<(&Tool, Map<String, Value>)> {
     let mut calls = Vec::new();
     let mut rest = ask.question.as_str();
@@ -177,7 +177,7 @@ fn is_between_names(c: char) -> bool {
     !c.is_alphanumeric() && c != '_' && c != '-'
 }
 
-/// Forced ones, or those that the user asks for.
+/// Returns the tools that `tool_choice` forces or that the user's message mentions.
 fn chosen_tools(ask: &Ask) -> Vec<&Tool> {
     let asked = ask.question.to_lowercase();
     let said = |word: &str| asked.split(is_between_names).any(|w| w == word);
@@ -219,14 +219,14 @@ fn spoken(ask: &Ask, voice: &Voice, seed: u64) -> Vec<String> {
     match voice.persona {
         Persona::Demo => tokens::pieces(&greeting(&ask.question)),
         Persona::Filler => {
-            // No more than the cap lets through, or a large --tokens would cost every small request.
+            // Generate at most one token past the cap, so that a large `--tokens` does not slow down small requests.
             let most = ask.output_cap.unwrap_or(voice.tokens).saturating_add(1);
             prose(mix(seed, 2), voice.tokens.min(most))
         }
     }
 }
 
-/// The text up to the first stop sequence in it, and which one that was.
+/// Truncates the text at the first stop sequence. Also returns the sequence that matched.
 fn stopped(text: Vec<String>, stops: &[String]) -> (Vec<String>, Option<String>) {
     if stops.is_empty() {
         return (text, None);
@@ -243,7 +243,7 @@ fn stopped(text: Vec<String>, stops: &[String]) -> (Vec<String>, Option<String>)
     }
 }
 
-/// Ends the answer at the cap, in the middle of whatever it is in.
+/// Truncates the completion to `cap` tokens, even in the middle of a part.
 fn capped(parts: Vec<Part>, finish: Finish, cap: u64) -> Answer {
     let mut left = cap;
     let mut kept = Vec::new();

@@ -1,7 +1,7 @@
-//! `POST /v1/messages`, `/v1/messages/count_tokens` and the list of models, as Anthropic has them.
+//! Anthropic's `POST /v1/messages`, `POST /v1/messages/count_tokens` and model list.
 //!
-//! Caching happens only where `cache_control` asks for it; `input_tokens` leaves out what was read from
-//! or written to the cache. Usage in `message_delta` is cumulative.
+//! A prompt is cached only up to a `cache_control` breakpoint. `input_tokens` excludes cache reads and writes. Usage in
+//! `message_delta` is cumulative.
 
 mod stream;
 
@@ -15,7 +15,7 @@ use super::error::ApiError;
 use super::reply::{Asked, Form, Reply};
 use super::tokens::{MESSAGE_TOKENS, PRIMING_TOKENS};
 
-/// Tokens that the simulator thinks when it is asked to, if the budget allows.
+/// Reasoning tokens generated when thinking is enabled, unless the thinking budget is lower.
 const THINKING_TOKENS: u64 = 16;
 
 pub(crate) fn reply(asked: &Asked<'_>) -> Result<Reply, ApiError> {
@@ -41,7 +41,7 @@ pub(crate) fn reply(asked: &Asked<'_>) -> Result<Reply, ApiError> {
     Ok(Reply { usage, form })
 }
 
-/// Counts without answering; costs nothing.
+/// Counts input tokens without generating output. Records no usage.
 pub(crate) fn count_tokens(asked: &Asked<'_>) -> Result<Reply, ApiError> {
     let ask = read(asked)?;
     let body = json!({"input_tokens": ask.prompt.tokens()}).to_string();
@@ -101,7 +101,7 @@ pub(super) fn read(asked: &Asked<'_>) -> Result<Ask, ApiError> {
 fn read_tools(ask: &mut Ask, body: &Value) -> Result<(), ApiError> {
     for tool in body["tools"].as_array().map_or(&[][..], Vec::as_slice) {
         let name = tool["name"].as_str().ok_or_else(|| ApiError::field("tools", "a name for each tool"))?;
-        // A tool without a schema is one that the provider runs.
+        // A tool without a schema is a server-side tool, which the provider runs.
         if let Some(schema) = tool.get("input_schema") {
             ask.tools.push(Tool { name: name.to_owned(), schema: schema.clone() });
         }
@@ -179,7 +179,7 @@ fn block(part: &Part) -> Value {
             json!({"type": "thinking", "signature": signature(&text), "thinking": text})
         }
         Part::Text(tokens) => json!({"type": "text", "text": tokens.concat()}),
-        // Arguments cut by the cap are no JSON: the block stays empty, as nothing better is true.
+        // Arguments truncated by the output cap are not valid JSON, so `input` is left empty.
         Part::Call(call) => {
             let input = serde_json::from_str(&call.arguments.concat()).unwrap_or_else(|_| json!({}));
             json!({"type": "tool_use", "id": call_id(call), "name": call.name, "input": input})
@@ -191,7 +191,7 @@ fn call_id(call: &Call) -> String {
     format!("toolu_{}", call.id)
 }
 
-/// Opaque to clients; the same thought has the same one.
+/// Returns an opaque signature that depends only on the reasoning text.
 fn signature(thought: &str) -> String {
     format!("simulated{:016x}", super::text::fingerprint(thought.as_bytes()))
 }

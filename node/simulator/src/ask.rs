@@ -1,26 +1,26 @@
-//! A request as the simulator sees it, whichever endpoint it came through.
+//! The dialect-independent form of a request, and helpers that read fields of a JSON body.
 
 use serde_json::Value;
 
 use super::error::ApiError;
 use super::tokens::Prompt;
 
-/// What is asked, and within which bounds.
+/// The prompt and limits of a request.
 #[derive(Debug)]
 pub(crate) struct Ask {
     pub(crate) prompt: Prompt,
-    /// The last thing the user said.
+    /// The text of the last user message.
     pub(crate) question: String,
-    /// The conversation ends with a tool's result.
+    /// Whether the conversation ends with a tool result.
     pub(crate) after_tool: bool,
     pub(crate) output_cap: Option<u64>,
     pub(crate) stops: Vec<String>,
     pub(crate) tools: Vec<Tool>,
     pub(crate) choice: ToolChoice,
     pub(crate) parallel: Parallel,
-    /// The answer must be JSON of this schema.
+    /// The JSON Schema that the output must match.
     pub(crate) schema: Option<Value>,
-    /// Tokens of thought before the answer.
+    /// The number of reasoning tokens to generate before the output.
     pub(crate) reasoning: u64,
 }
 
@@ -64,7 +64,7 @@ impl Ask {
     }
 }
 
-/// A field that may be absent or null, and otherwise is a number of tokens.
+/// Reads a positive integer field that may be absent or null.
 pub(crate) fn optional_count(body: &Value, param: &'static str) -> Result<Option<u64>, ApiError> {
     let value = &body[param];
     match value.as_u64() {
@@ -74,7 +74,7 @@ pub(crate) fn optional_count(body: &Value, param: &'static str) -> Result<Option
     }
 }
 
-/// A field that may be absent or null, and otherwise is a boolean.
+/// Reads a boolean field. An absent or null field is false.
 pub(crate) fn flag(body: &Value, param: &'static str) -> Result<bool, ApiError> {
     let value = &body[param];
     match value.as_bool() {
@@ -84,7 +84,7 @@ pub(crate) fn flag(body: &Value, param: &'static str) -> Result<bool, ApiError> 
     }
 }
 
-/// A string, a list of strings, or nothing.
+/// Reads an optional field that is a string or a list of strings.
 pub(crate) fn strings(body: &Value, param: &'static str) -> Result<Vec<String>, ApiError> {
     let wrong = || ApiError::field(param, "a string or a list of strings");
     match &body[param] {
@@ -97,7 +97,7 @@ pub(crate) fn strings(body: &Value, param: &'static str) -> Result<Vec<String>, 
     }
 }
 
-/// A list that must be there and must not be empty.
+/// Reads a required, non-empty list.
 pub(crate) fn list<'a>(body: &'a Value, param: &'static str) -> Result<&'a [Value], ApiError> {
     match body[param].as_array() {
         Some(items) if !items.is_empty() => Ok(items),
@@ -105,7 +105,7 @@ pub(crate) fn list<'a>(body: &'a Value, param: &'static str) -> Result<&'a [Valu
     }
 }
 
-/// How many tokens the simulator thinks for a stated effort.
+/// Returns the number of reasoning tokens for a reasoning effort.
 pub(crate) fn effort_tokens(effort: &Value) -> u64 {
     match effort.as_str() {
         None | Some("none") => 0,

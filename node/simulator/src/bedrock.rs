@@ -1,8 +1,8 @@
-//! Amazon Bedrock: `/model/{id}/converse`, `/converse-stream`, and Anthropic's own words by `/invoke` and
+//! Amazon Bedrock: `/model/{id}/converse` and `/converse-stream`, and the Anthropic format through `/invoke` and
 //! `/invoke-with-response-stream`.
 //!
-//! Strict where Bedrock is and gateways err: members that it does not know, results that do not match the calls before them,
-//! and turns that do not alternate.
+//! Like Bedrock, rejects common gateway mistakes: unknown fields, tool results that do not match the preceding calls,
+//! and roles that do not alternate.
 
 mod frames;
 
@@ -16,14 +16,14 @@ use super::reply::{Asked, Events, Form, Reply, Weight, chunks};
 use super::tokens::{MESSAGE_TOKENS, PRIMING_TOKENS};
 use frames::Frames;
 
-/// Tokens that the simulator thinks when it is asked to, if the budget allows.
+/// Reasoning tokens generated when thinking is enabled, unless the thinking budget is lower.
 const THINKING_TOKENS: u64 = 16;
-/// What all signatures of thoughts are.
+/// The signature of every reasoning block.
 const SIGNATURE: &str = "c2ltdWxhdGVkIHNpZ25hdHVyZQ==";
-/// What Bedrock calls Anthropic's version.
+/// The `anthropic_version` that Bedrock requires.
 const VERSION: &str = "bedrock-2023-05-31";
 
-/// The members of a body that it knows.
+/// The top-level fields that Converse accepts.
 const MEMBERS: [&str; 12] = [
     "messages",
     "system",
@@ -41,7 +41,7 @@ const MEMBERS: [&str; 12] = [
 const BLOCKS: [&str; 7] =
     ["text", "image", "document", "toolUse", "toolResult", "reasoningContent", "cachePoint"];
 
-/// Converse.
+/// Handles Converse and ConverseStream.
 pub(crate) fn reply(asked: &Asked<'_>, stream: bool) -> Result<Reply, ApiError> {
     let ask = read(asked)?;
     let answer = answer(&ask, asked.voice, asked.fingerprint);
@@ -68,7 +68,7 @@ pub(crate) fn reply(asked: &Asked<'_>, stream: bool) -> Result<Reply, ApiError> 
     Ok(Reply { usage, form })
 }
 
-/// Anthropic's own body, without what the path says.
+/// Handles InvokeModel. The body is in Anthropic's format, without `model` and `stream`, which the path specifies.
 pub(crate) fn invoke(asked: &Asked<'_>, stream: bool) -> Result<Reply, ApiError> {
     if asked.body["anthropic_version"] != VERSION {
         return Err(ApiError::field("anthropic_version", VERSION));
@@ -137,7 +137,7 @@ pub(super) fn read(asked: &Asked<'_>) -> Result<Ask, ApiError> {
     Ok(ask)
 }
 
-/// `open_calls` are those of the last message that wait for a result.
+/// `open_calls` holds the ids of the previous message's tool calls, which need results.
 fn read_message(ask: &mut Ask, message: &Value, open_calls: &mut Vec<String>) -> Result<(), ApiError> {
     ask.prompt.fixed(MESSAGE_TOKENS);
     let blocks = list(message, "content")?;
@@ -176,7 +176,7 @@ fn read_block(ask: &mut Ask, block: &Value) -> Result<(), ApiError> {
         ("text", Some(text)) => ask.prompt.text(text),
         ("cachePoint", _) => ask.prompt.mark(),
         ("image" | "document", _) => ask.prompt.image(&value.to_string()),
-        // Thought of earlier turns is not billed again.
+        // Reasoning from earlier turns is not billed again.
         ("reasoningContent", _) => match value["reasoningText"]["signature"].as_str() {
             Some(SIGNATURE) => {}
             other => {

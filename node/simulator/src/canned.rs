@@ -1,7 +1,7 @@
-//! Prebuilt answers for load tests: built once by the ordinary endpoints from a sample request, so they
-//! are the same bytes that a real answer would be, and then only sent.
+//! Prebuilt responses for load tests. The regular handlers build them once from a sample request, so they are byte for
+//! byte like generated responses.
 //!
-//! The model is [`MODEL`] and the usage is the sample's, whatever the request says.
+//! The model is always [`MODEL`] and the usage is that of the sample, regardless of the request.
 
 use std::sync::Mutex;
 
@@ -21,11 +21,11 @@ pub(crate) const MODEL: &str = "canned";
 enum Shape {
     Whole,
     Streamed,
-    /// Streamed, and the request asks for usage.
+    /// Streamed, with `include_usage` set.
     Counted,
 }
 
-/// An answer for each chat endpoint and shape.
+/// A response for each chat endpoint and shape.
 pub(crate) struct Canned(Vec<(Endpoint, Shape, Reply)>);
 
 impl Canned {
@@ -39,7 +39,7 @@ impl Canned {
         Ok(Self(all))
     }
 
-    /// None for endpoints that have no prebuilt answer.
+    /// Returns `None` if the endpoint has no prebuilt response.
     pub(crate) fn find(&self, endpoint: &Endpoint, body: &[u8]) -> Option<&Reply> {
         let shape = match (says(body, b"\"stream\""), says(body, b"\"include_usage\"")) {
             (true, true) => Shape::Counted,
@@ -96,7 +96,7 @@ fn build(endpoint: &Endpoint, shape: Shape, voice: &Voice) -> Result<Reply, ApiE
     }
 }
 
-/// True if the body has the key with the value true, seen without parsing.
+/// Returns whether `key` has the value `true` in the body, without parsing the JSON.
 fn says(body: &[u8], key: &[u8]) -> bool {
     memmem::find_iter(body, key).any(|at| {
         let rest = body[at + key.len()..].trim_ascii_start();

@@ -1,4 +1,5 @@
-//! `POST /v2/rerank`, as Cohere has it: documents by how many words they share with the query. Its chat is below.
+//! Cohere's `POST /v2/rerank`, which ranks documents by the number of words they share with the query. Cohere's chat
+//! endpoint is in [`chat`].
 
 pub(crate) mod chat;
 

@@ -1,23 +1,23 @@
-//! Reads message content into the prompt. One reader for all dialects: their content blocks differ in
-//! names, but no name means two things.
+//! Adds message content to the prompt. One reader serves all dialects, because no content block type has different
+//! meanings in two dialects.
 
 use serde_json::Value;
 
 use super::error::ApiError;
 use super::tokens::Prompt;
 
-/// Deeper than any dialect nests content (a tool's result inside a message).
+/// Deeper than any dialect nests content. The deepest real case is a tool result inside a message.
 const DEEPEST: u32 = 4;
 
-/// What was in a message's content.
+/// A summary of a message's content.
 #[derive(Debug, Default)]
 pub(crate) struct Content {
     pub(crate) text: String,
-    /// A tool's result was in it.
+    /// Whether the content includes a tool result.
     pub(crate) tool_result: bool,
 }
 
-/// Counts `content` (a string, a list of blocks, or null) into the prompt.
+/// Adds `content` (a string, a list of blocks, or null) to the prompt.
 pub(crate) fn read(prompt: &mut Prompt, content: &Value) -> Result<Content, ApiError> {
     let mut found = Content::default();
     read_into(prompt, content, &mut found, 0)?;
@@ -48,7 +48,7 @@ fn read_block(prompt: &mut Prompt, block: &Value, found: &mut Content, depth: u3
             None => return Err(ApiError::field("content.text", "a string")),
         },
         "refusal" => prompt.text(block["refusal"].as_str().unwrap_or_default()),
-        // Thought of earlier turns is not billed again.
+        // Reasoning from earlier turns is not billed again.
         "thinking" | "redacted_thinking" | "reasoning" => {}
         "tool_use" => {
             prompt.text(block["name"].as_str().unwrap_or_default());
@@ -58,7 +58,7 @@ fn read_block(prompt: &mut Prompt, block: &Value, found: &mut Content, depth: u3
             found.tool_result = true;
             read_into(prompt, &block["content"], &mut Content::default(), depth + 1)?;
         }
-        // Images, documents, sound: a fixed cost each.
+        // Each image, document or audio block has a fixed token cost.
         _ => prompt.image(&block.to_string()),
     }
     if block.get("cache_control").is_some_and(|mark| !mark.is_null()) {

@@ -1,13 +1,14 @@
-//! The simulator's own paths under `/simulate/`.
+//! The simulator's control API under `/simulate/`.
 
 use bytes::Bytes;
 use http::{Method, StatusCode, Uri};
+use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 
 use super::script::{Schedule, Script};
 use super::server::Server;
 
-/// The answer, or None if the path is not one of these.
+/// Returns the response, or `None` if the path is not under `/simulate/`.
 pub(crate) fn answer(server: &Server, method: &Method, uri: &Uri) -> Option<(StatusCode, Bytes)> {
     let name = uri.path().strip_prefix("/simulate/")?;
     let (status, body) = match (method, name) {
@@ -23,7 +24,7 @@ pub(crate) fn answer(server: &Server, method: &Method, uri: &Uri) -> Option<(Sta
     Some((status, Bytes::from(body.to_string())))
 }
 
-/// Forgets counts, requests and prefixes, and starts the script anew: the same one, or the given one.
+/// Clears the counters, recorded requests and prefix cache, and restarts the script. `?fail=` replaces the script.
 fn reset(server: &Server, query: &str) -> (StatusCode, Value) {
     let given = query.split('&').find_map(|pair| pair.strip_prefix("fail="));
     let script = match given.map(|text| decoded(text).parse::<Script>()) {
@@ -35,18 +36,9 @@ fn reset(server: &Server, query: &str) -> (StatusCode, Value) {
     (StatusCode::OK, json!({"reset": true}))
 }
 
-/// Percent-decoding; what is not an escape stays as it is (a plus too: it is part of no script).
+/// Percent-decodes a query value. Invalid escapes and `+` are left unchanged.
 fn decoded(text: &str) -> String {
-    let bytes = text.as_bytes();
-    let mut out = Vec::with_capacity(bytes.len());
-    let mut at = 0;
-    while let Some(byte) = bytes.get(at) {
-        let escape = text.get(at + 1..at + 3).filter(|_| *byte == b'%');
-        let decoded = escape.and_then(|hex| u8::from_str_radix(hex, 16).ok());
-        out.push(decoded.unwrap_or(*byte));
-        at += if decoded.is_some() { 3 } else { 1 };
-    }
-    String::from_utf8_lossy(&out).into_owned()
+    percent_decode_str(text).decode_utf8_lossy().into_owned()
 }
 
 #[cfg(test)]

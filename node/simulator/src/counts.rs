@@ -1,4 +1,4 @@
-//! Counting as Google and Amazon have it. Both take a whole request for an answer, or what of it is read.
+//! Google's and Amazon's token counting endpoints. Both accept a full generation request or only its input fields.
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD as BASE64;
@@ -27,7 +27,7 @@ pub(crate) fn google(asked: &Asked<'_>) -> Result<Reply, ApiError> {
 
 /// `/model/{id}/count-tokens`
 pub(crate) fn amazon(asked: &Asked<'_>) -> Result<Reply, ApiError> {
-    // Profiles that lead to several regions do not count, and some models do not either.
+    // Cross-region inference profiles and some models do not support token counting.
     if asked.model.starts_with("us.") || asked.model.starts_with("amazon.") {
         let message = "The provided model doesn't support counting tokens.";
         return Err(ApiError::new(StatusCode::BAD_REQUEST, message));

@@ -1,4 +1,4 @@
-//! A response's body, in the three ways there are.
+//! The body of a simulator response.
 
 use std::io;
 use std::pin::Pin;
@@ -12,11 +12,11 @@ use super::answer::Usage;
 use super::play::Play;
 use super::stats::{Outcome, Ticket};
 
-/// A response's body.
+/// A response body.
 pub(crate) enum Outgoing {
-    /// Errors and control answers, already counted.
+    /// An error or control response, which needs no further counting.
     Plain(Full<Bytes>),
-    /// A whole answer; counted when it is taken.
+    /// A non-streamed response, counted when hyper polls the body.
     Whole(Whole),
     Play(Box<Play>),
 }

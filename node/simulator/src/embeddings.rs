@@ -1,5 +1,5 @@
-//! Embeddings as Google, Amazon and Cohere have them. A text has the same vector as at OpenAI's endpoint, for the same
-//! model and seed; how much one call takes is as strict as with the real ones.
+//! Google's, Amazon's and Cohere's embedding endpoints. For the same model and seed, a text gets the same vector as
+//! from OpenAI's endpoint. Batch limits match those of the real providers.
 
 use bytes::Bytes;
 use serde_json::{Value, json};
@@ -11,16 +11,16 @@ use super::openai::embeddings::vector;
 use super::reply::{Asked, Form, Reply};
 use super::tokens;
 
-/// Numbers in a vector where the request does not say how many.
+/// The vector size if the request does not specify one.
 const DIMENSIONS: u64 = 768;
-/// Texts that one call takes.
+/// The maximum number of texts in one call, for each API.
 const MOST_PREDICTED: usize = 250;
 const MOST_BATCHED: usize = 100;
 const MOST_OF_COHERE: usize = 96;
-/// Tokens that one call of `:predict` takes.
+/// The maximum number of tokens in one `:predict` call.
 const MOST_PREDICTED_TOKENS: u64 = 20_000;
 
-/// One of the calls that make vectors.
+/// An embedding API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Call {
     Predict,
@@ -44,7 +44,7 @@ pub(crate) fn reply(asked: &Asked<'_>, call: Call) -> Result<Reply, ApiError> {
     }
 }
 
-/// InvokeModel of a model that makes vectors.
+/// Handles Bedrock's InvokeModel for an embedding model.
 pub(crate) fn invoke(asked: &Asked<'_>) -> Result<Reply, ApiError> {
     if asked.model.contains("cohere.embed") {
         if !asked.body["model"].is_null() {
@@ -117,7 +117,7 @@ fn cohere(asked: &Asked<'_>) -> Result<Reply, ApiError> {
         "texts": body["texts"],
         "response_type": "embeddings_by_type",
     });
-    // At Amazon only the headers tell.
+    // On Bedrock, usage is reported only in response headers.
     if !body["model"].is_null() {
         answer["meta"] = json!({"api_version": {"version": "2"}, "billed_units": {"input_tokens": sum}});
     }

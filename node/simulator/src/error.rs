@@ -1,4 +1,4 @@
-//! A simulated provider's no, in the shape of each dialect.
+//! Error responses in each dialect's format.
 
 use bytes::Bytes;
 use http::StatusCode;
@@ -7,7 +7,7 @@ use serde_json::json;
 use super::route::Dialect;
 use super::script::Refusal;
 
-/// An answer that says no.
+/// An error response.
 #[derive(Clone, Debug)]
 pub(crate) struct ApiError {
     pub(crate) status: StatusCode,
@@ -22,7 +22,7 @@ impl ApiError {
         Self { status, message: message.into(), code: None, param: None, headers: Vec::new() }
     }
 
-    /// A fault in a field of the request.
+    /// A 400 error for an invalid request field.
     pub(crate) fn field(param: &'static str, expected: &str) -> Self {
         Self {
             param: Some(param),
@@ -34,7 +34,7 @@ impl ApiError {
         Self { code: Some(code.to_owned()), ..self }
     }
 
-    /// A scripted failure.
+    /// An error that the failure script specifies.
     pub(crate) fn scripted(refusal: &Refusal) -> Self {
         let reason = refusal.status.canonical_reason().unwrap_or("no reason");
         Self {
@@ -69,7 +69,7 @@ impl ApiError {
     }
 }
 
-/// What a proxy in front of a provider sends when it is at a loss.
+/// An HTML error page, as sent by a proxy in front of a provider.
 pub(crate) fn html(status: StatusCode) -> Bytes {
     let title = format!("{} {}", status.as_u16(), status.canonical_reason().unwrap_or("Error"));
     Bytes::from(format!(
@@ -101,7 +101,7 @@ fn google_status(status: u16) -> &'static str {
     }
 }
 
-/// What stands beside the body.
+/// The value of the `x-amzn-errortype` response header.
 pub(crate) fn amazon_type(status: u16) -> &'static str {
     match status {
         401 | 403 => "AccessDeniedException",

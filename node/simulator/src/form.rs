@@ -1,5 +1,5 @@
-//! Forms with files, as `multipart/form-data`: read into the JSON that the other endpoints read, where a file is an object
-//! with its length and what was seen of its content.
+//! Converts a `multipart/form-data` body to JSON, so that handlers read it like any other body. A file becomes an
+//! object with its name, size, fingerprint and detected media properties.
 
 use bytes::Bytes;
 use http::{HeaderMap, StatusCode, header};
@@ -12,7 +12,7 @@ use super::text::fingerprint;
 
 const PNG: &[u8] = b"\x89PNG\r\n\x1a\n";
 
-/// The fields of a form; None: the body is none.
+/// Returns the form's fields, or `None` if the body is not a multipart form.
 pub(crate) fn read(headers: &HeaderMap, body: &Bytes) -> Result<Option<Value>, ApiError> {
     let content_type = headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
     let Some(parameters) = content_type.and_then(|text| text.strip_prefix("multipart/form-data")) else {

@@ -1,4 +1,4 @@
-//! Checks a request's credentials and version as the real providers do.
+//! Validates a request's credentials and API version as the real providers do.
 
 use http::{HeaderMap, StatusCode};
 use serde_json::Value;
@@ -7,32 +7,32 @@ use super::error::ApiError;
 use super::options::Keys;
 use super::route::{Dialect, Route};
 
-/// The key that is always refused.
+/// An API key that is always rejected.
 const BAD_KEY: &str = "sk-bad";
-/// Anthropic's API versions, old and new.
+/// Anthropic's API versions, oldest first.
 const VERSIONS: [&str; 2] = ["2023-06-01", "2026-10-21"];
-/// Gone in the new version.
+/// Sampling parameters that the newer version has removed.
 const GONE: [&str; 3] = ["temperature", "top_p", "top_k"];
 
 pub(crate) fn check(keys: Keys, route: &Route, path: &str, headers: &HeaderMap) -> Result<(), ApiError> {
     if keys == Keys::Required {
         let key = match route.dialect {
             Dialect::Anthropic => text(headers, "x-api-key").or_else(|| bearer(headers)),
-            // Amazon's, with a signature or a key.
+            // Bedrock's OpenAI-compatible API accepts a SigV4 signature or an API key.
             Dialect::OpenAi if path.contains("/openai/v1/") => text(headers, "authorization"),
             Dialect::OpenAi if path.contains("/openai/") => {
                 text(headers, "api-key").or_else(|| bearer(headers))
             }
             Dialect::OpenAi | Dialect::Cohere => bearer(headers),
             Dialect::Gemini => text(headers, "x-goog-api-key").or_else(|| bearer(headers)),
-            // A signature, or a key of Bedrock's own.
+            // A SigV4 signature or a Bedrock API key.
             Dialect::Amazon => text(headers, "authorization"),
         };
         check_key(key, route)?;
     }
     match (route.dialect, text(headers, "anthropic-version")) {
         (Dialect::OpenAi | Dialect::Gemini | Dialect::Amazon | Dialect::Cohere, _) => Ok(()),
-        // At Google's the body says it.
+        // On Vertex AI, the version is in the body.
         (Dialect::Anthropic, None) if path.contains("/publishers/anthropic/") => Ok(()),
         (Dialect::Anthropic, Some(version)) if VERSIONS.contains(&version) => Ok(()),
         (Dialect::Anthropic, Some(version)) => Err(bad(format!(
@@ -42,7 +42,7 @@ pub(crate) fn check(keys: Keys, route: &Route, path: &str, headers: &HeaderMap) 
     }
 }
 
-/// Refuses what Anthropic's newer version no longer takes.
+/// Rejects the sampling parameters that Anthropic's newer API version has removed.
 pub(crate) fn check_sampling(headers: &HeaderMap, body: &Value) -> Result<(), ApiError> {
     if text(headers, "anthropic-version") != Some(VERSIONS[1]) {
         return Ok(());
@@ -53,7 +53,7 @@ pub(crate) fn check_sampling(headers: &HeaderMap, body: &Value) -> Result<(), Ap
     }
 }
 
-/// At Google's the body says Anthropic's version.
+/// Checks `anthropic_version` in the body, which Vertex AI requires and Anthropic's own API rejects.
 pub(crate) fn check_version(route: &Route, body: &Value) -> Result<(), ApiError> {
     const AT_GOOGLE: &str = "vertex-2023-10-16";
     match (&route.model, body["anthropic_version"].as_str()) {

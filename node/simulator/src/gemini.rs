@@ -1,7 +1,7 @@
-//! `:generateContent` and `:streamGenerateContent`, as Google has them.
+//! Google's `:generateContent` and `:streamGenerateContent`.
 //!
-//! Strict where Google is and gateways err: members that it does not know, responses that do not match the calls before
-//! them, and, from Gemini 3 on, calls that come back without their signature.
+//! Like Google, rejects common gateway mistakes: unknown fields, function responses that do not match the preceding
+//! calls and, from Gemini 3 on, function calls sent back without their signature.
 
 use bytes::Bytes;
 use serde_json::{Value, json};
@@ -12,13 +12,14 @@ use super::error::ApiError;
 use super::reply::{Asked, Form, Frames, Reply, Weight, chunks};
 use super::tokens::{MESSAGE_TOKENS, PRIMING_TOKENS};
 
-/// Tokens that the simulator thinks when it is asked to, if the budget allows.
+/// Reasoning tokens generated when thinking is enabled, unless the thinking budget is lower.
 const THINKING_TOKENS: u64 = 16;
-/// In base64, as all signatures are; and Google's word for a call that lost its own.
+/// The signature of every function call, in base64.
 const SIGNATURE: &str = "c2ltdWxhdGVkIHNpZ25hdHVyZQ==";
+/// The placeholder that Google accepts when a call's signature has been lost.
 const UNSIGNED: &str = "skip_thought_signature_validator";
 
-/// The members of a body that it knows.
+/// The top-level fields that Gemini accepts.
 const MEMBERS: [&str; 8] = [
     "contents",
     "systemInstruction",
@@ -116,7 +117,7 @@ pub(super) fn read(asked: &Asked<'_>) -> Result<Ask, ApiError> {
     Ok(ask)
 }
 
-/// `open_calls` is how many calls of the last content of the model's wait for a response.
+/// `open_calls` is the number of function calls in the previous content, which all need a response.
 fn read_content(
     ask: &mut Ask,
     (model, content): (&str, &Value),
@@ -134,7 +135,7 @@ fn read_content(
         Some("user") => ask.after_tool |= responses > 0,
         Some("model") => {
             check_signatures(model, parts)?;
-            // All user contents after this one are one turn: a reminder may follow the question or the results.
+            // All user contents after this one form one turn: a reminder may follow the message or the results.
             (ask.question, ask.after_tool) = (String::new(), false);
         }
         Some(_) | None => return Err(ApiError::field("contents", "the role user or model")),
@@ -143,7 +144,7 @@ fn read_content(
     for part in parts {
         known(part, &PART_MEMBERS, "parts")?;
         match part["text"].as_str() {
-            // Thought of earlier turns is not billed again.
+            // Reasoning from earlier turns is not billed again.
             Some(_) if part["thought"] == true => {}
             Some(text) => {
                 ask.prompt.text(text);
@@ -186,7 +187,7 @@ fn read_tools(ask: &mut Ask, body: &Value) -> Result<(), ApiError> {
         for function in tool["functionDeclarations"].as_array().map_or(&[][..], Vec::as_slice) {
             let name = function["name"].as_str();
             let name = name.ok_or_else(|| ApiError::field("tools", "a name for each function"))?;
-            // Google reads both spellings of a member, and its package for Python sends this one in the other.
+            // Google accepts camelCase and snake_case field names. Its Python SDK sends this one in snake_case.
             let schemas = ["parametersJsonSchema", "parameters_json_schema", "parameters"];
             let schema = schemas.iter().find_map(|name| function.get(name)).cloned().unwrap_or_default();
             ask.tools.push(Tool { name: name.to_owned(), schema });
@@ -249,7 +250,7 @@ fn parts(part: &Part, thoughts: Thoughts) -> Vec<Value> {
     }
 }
 
-/// Google signs the first one of calls that are made at once; here all are, which it takes back as well.
+/// Google signs only the first of several parallel calls. The simulator signs all of them, which Google also accepts.
 fn call_json(call: &Call) -> Value {
     let args = serde_json::from_str(&call.arguments.concat()).unwrap_or_else(|_| json!({}));
     json!({"functionCall": {"name": call.name, "args": args}, "thoughtSignature": SIGNATURE})

@@ -1,16 +1,16 @@
-//! A provider to try things against, and the engine of the built-in demo model.
+//! A simulated LLM provider for tests, which also serves the built-in demo model.
 //!
-//! Speaks OpenAI's, Anthropic's, Gemini's and Bedrock's protocols with token counts that are true by its own stated
-//! tokenizer ([`tokens`]), fails as a script tells it ([`script`]), and keeps count of what it produced
-//! ([`stats`]), so that a test can compare a gateway's ledger with the truth. The same request and seed
-//! give the same text and counts; only what was cached depends on what came before.
+//! Implements the OpenAI, Anthropic, Gemini and Bedrock APIs. Token counts are exact for the simulator's own tokenizer
+//! ([`tokens`]), and a script injects failures ([`script`]). The simulator counts what it produces ([`stats`]), so that
+//! a test can verify a gateway's ledger. The same request and seed give the same text and counts. Only cache usage
+//! depends on earlier requests.
 //!
 //! ```text
-//! server → route → gate (key, version) → read the ask → answer → openai/ or anthropic → play
-//!  socket   path                          prompt tokens  words     JSON or events       pace, breaks
+//! server → route → validate     → request       → generate → openai/, anthropic, … → playback
+//! socket   path    key, version   prompt tokens   output     JSON or events          rate, faults
 //! ```
 //!
-//! Made for tests: `GET /simulate/requests` shows credentials in full. Don't send it real ones.
+//! For tests only: `GET /simulate/requests` shows credentials in full, so do not send real ones.
 
 mod answer;
 mod anthropic;

@@ -1,6 +1,5 @@
-//! The command's arguments, as typed and as needed.
+//! The command-line options, and the `Behaviour` that is derived from them.
 
-use std::fmt;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
@@ -10,78 +9,81 @@ use super::answer::{Persona, Voice};
 use super::script::Script;
 use super::signed::AwsKey;
 
-/// A simulated LLM provider: true token counts, streams at a stated rate, fails on command.
+/// Run a simulated LLM provider with exact token counts, a configurable streaming rate and scripted failures
 ///
-/// For tests and load tests: it records requests with their credentials and shows them at
-/// /simulate/requests. What it produced is counted at /simulate/stats.
+/// For tests and load tests only: requests are recorded, including their credentials, and shown at /simulate/requests.
+/// Request and token counts are at /simulate/stats.
 #[derive(Args, Clone, Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "each is a flag of the command")]
+#[expect(clippy::struct_excessive_bools, reason = "each bool is a command-line flag")]
 pub struct Options {
-    /// Address to listen on (HTTP/1.1 and HTTP/2 by prior knowledge)
+    /// Address to listen on (HTTP/1.1, and HTTP/2 with prior knowledge)
     #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:1100")]
     pub(crate) listen: String,
 
-    /// Protocols to speak, told apart by path
+    /// Provider APIs to serve. The request path selects the API
     #[arg(long, value_enum, default_value_t = Dialects::All)]
     pub(crate) dialect: Dialects,
 
-    /// Time to the first byte of an answer, such as 250ms
+    /// Time to the first byte of a response, such as 250ms
     #[arg(long, value_name = "DURATION", default_value = "0ms", value_parser = duration)]
     pub(crate) latency: Duration,
 
-    /// Output tokens of an answer, unless the request caps lower
+    /// Output tokens per response, unless the request sets a lower limit
     #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u64).range(0..=MOST_TOKENS))]
     pub(crate) tokens: u64,
 
-    /// Output tokens a second and answer; 0: as fast as possible
+    /// Output tokens per second for each response. 0 means as fast as possible
     #[arg(long, value_name = "TOKENS_PER_SECOND", default_value_t = 0.0, value_parser = rate)]
     pub(crate) rate: f64,
 
-    /// Tokens in one chunk of a stream
+    /// Tokens per stream chunk
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) chunk_tokens: u32,
 
-    /// The same seed gives the same answers and the same failures
+    /// Random seed. The same seed gives the same responses and failures
     #[arg(long, value_name = "N", default_value_t = 0)]
     pub(crate) seed: u64,
 
-    /// Failures to play, such as 429*2,ok*3,reset@5
+    /// Failure script, such as 429*2,ok*3,reset@5
     ///
-    /// Steps are taken by requests in order: ok, 429 (any status from 400; 429:retry-after=1 adds a
-    /// header), html502, drop, hang, reset@5 (after 5 chunks), cut@5, error@5, stall@5, garbage@3. A step
-    /// with *N holds for N requests; without, for one, but the last one for all that follow. 503@0.1 and
-    /// reset@5@0.1 happen with a probability. For every answer: slow=200ms (a chunk), latency=1s,
-    /// tokens=50, bytes=7 (pieces of so many bytes), comments, crlf, as=NAME (counted under that name). A
-    /// single request is scripted by the header x-simulate or by a model named MODEL+fail:SCRIPT.
+    /// Each request takes the next step: ok, 429 (any status from 400 to 599; 429:retry-after=1 adds a header),
+    /// html502, drop, hang, reset@5 (after 5 chunks), cut@5, error@5, stall@5 or garbage@3. A step with *N applies to N
+    /// requests. A step without a count applies to one request or, if it is the last step, to all remaining requests.
+    /// 503@0.1 and reset@5@0.1 occur with probability 0.1.
+    ///
+    /// These options apply to every response: slow=200ms (delay per chunk), latency=1s, tokens=50, bytes=7 (send 7
+    /// bytes at a time), comments, crlf and as=NAME (count the request under NAME).
+    ///
+    /// To script a single request, set the x-simulate header or use the model name MODEL+fail:SCRIPT.
     #[arg(long, value_name = "SCRIPT", default_value = "")]
     pub(crate) fail: Script,
 
-    /// Models to list and to know; by default any name is known
+    /// Model to list and accept (repeatable). By default, any model name is accepted
     #[arg(long, value_name = "NAME")]
     pub(crate) model: Vec<String>,
 
-    /// Accept requests without a key
+    /// Accept requests without an API key
     #[arg(long)]
     pub(crate) no_auth: bool,
 
-    /// Refuse what the real providers refuse: of the one whose model is named
+    /// Reject requests that the real provider of the requested model would reject
     #[arg(long)]
     pub(crate) strict: bool,
 
-    /// Take only what is signed with this key at Amazon's paths, as ID:SECRET
+    /// Require a SigV4 signature with this key on Bedrock paths, given as ID:SECRET
     #[arg(long, value_name = "KEY")]
     pub(crate) aws_key: Option<AwsKey>,
 
-    /// Answer chats from prebuilt bytes, without reading them: for load tests
+    /// Respond to chat requests with prebuilt responses, without parsing the requests (for load tests)
     #[arg(long)]
     pub(crate) canned: bool,
 
-    /// Print what was produced as JSON when it stops
+    /// Print request and token counts as JSON on exit
     #[arg(long)]
     pub(crate) stats: bool,
 }
 
-/// More than any model's longest answer.
+/// More than any model's maximum output.
 pub(crate) const MOST_TOKENS: u64 = 1_000_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -95,16 +97,16 @@ pub(crate) enum Dialects {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Keys {
-    /// Any key but `sk-bad`.
+    /// Any key except `sk-bad` is accepted.
     Required,
     Ignored,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Work {
-    /// Each request is read and answered by what it says.
+    /// Each request is parsed and gets a generated response.
     Read,
-    /// Chats get prebuilt bytes.
+    /// Chat requests get prebuilt responses.
     Canned,
 }
 
@@ -115,19 +117,19 @@ pub struct Behaviour {
     pub(crate) keys: Keys,
     pub(crate) aws_key: Option<AwsKey>,
     pub(crate) work: Work,
-    /// Refuses what real providers refuse.
+    /// Whether to reject requests that real providers reject.
     pub(crate) is_strict: bool,
     pub(crate) voice: Voice,
     pub(crate) latency: Duration,
     /// Time per output token.
     pub(crate) pace: Duration,
     pub(crate) script: Script,
-    /// None: any name is known.
+    /// The accepted models. `None` accepts any name.
     pub(crate) models: Option<Vec<String>>,
 }
 
 impl Behaviour {
-    /// The built-in demo model: no key, one model, friendly.
+    /// The built-in demo model: a single model that needs no API key and replies with a greeting.
     pub fn demo() -> Self {
         Self {
             keys: Keys::Ignored,
@@ -142,7 +144,7 @@ impl Behaviour {
 const FILLER: Voice = Voice { seed: 0, tokens: 20, chunk_tokens: 1, persona: Persona::Filler };
 
 impl Default for Behaviour {
-    /// As the command without arguments.
+    /// The same as running the command without arguments.
     fn default() -> Self {
         Self {
             dialects: Dialects::All,
@@ -184,24 +186,17 @@ impl From<&Options> for Behaviour {
     }
 }
 
-/// Why the simulator does not run.
-#[derive(Debug)]
+/// The simulator failed to start.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
 pub struct StartError(pub(super) String);
 
-impl fmt::Display for StartError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl std::error::Error for StartError {}
-
 fn rate(text: &str) -> Result<f64, &'static str> {
-    /// Less than a token an hour is `hang`.
+    /// One token per hour. Use `hang` for anything slower.
     const SLOWEST: f64 = 1.0 / 3600.0;
     match text.parse::<f64>() {
         Ok(0.0) => Ok(0.0),
         Ok(rate) if rate.is_finite() && rate >= SLOWEST => Ok(rate),
-        Ok(_) | Err(_) => Err("expected tokens a second, or 0 for as fast as possible"),
+        Ok(_) | Err(_) => Err("expected a number of tokens per second, or 0 for as fast as possible"),
     }
 }

@@ -1,7 +1,7 @@
-//! Sends an answer at its pace, in its manner, and breaks it where the script says.
+//! Sends a response body at the configured rate, and injects the faults that the script specifies.
 //!
-//! Tokens are counted when the connection takes the frame that carries them, so a client that leaves
-//! is charged for what was produced until then. Dropping the body is how hyper says that it left.
+//! Tokens are counted when the connection takes the frame that carries them, so a client that disconnects is charged
+//! for the output produced so far. Hyper signals a disconnect by dropping the body.
 
 use std::collections::VecDeque;
 use std::io;
@@ -20,12 +20,12 @@ use super::script::{Break, How, Manner};
 use super::stats::{Outcome, Ticket};
 use super::wire::Fate;
 
-/// For what was sent before a reset to arrive: a reset overtakes unsent bytes.
+/// Time for sent data to arrive before a reset, because a TCP reset discards unsent bytes.
 const SETTLE: Duration = Duration::from_millis(10);
 const COMMENT: &[u8] = b": simulated heartbeat\n\n";
 const GARBAGE: &[u8] = b"data: {\"simulated\": \"garbage\n\n";
 
-/// How a play goes: everything but what is played.
+/// The timing, fault and accounting state for sending one body.
 pub(crate) struct Staging {
     pub(crate) ticket: Ticket,
     pub(crate) fate: Fate,
@@ -35,11 +35,11 @@ pub(crate) struct Staging {
     pub(crate) broken: Option<Break>,
 }
 
-/// An answer that takes time, or breaks.
+/// A response body that is paced or has an injected fault.
 pub(crate) struct Play {
     frames: Arc<[Frame]>,
     next: usize,
-    /// Break before the frame of this index.
+    /// The index of the frame before which the fault occurs, and its kind.
     broken: Option<(usize, How)>,
     error: Bytes,
     staging: Staging,
@@ -71,7 +71,7 @@ impl Play {
     pub(crate) fn events(events: Events, mut staging: Staging) -> Self {
         staging.ticket.begin_stream();
         if events.error.is_empty() {
-            // Sound has no lines, nor comments in between.
+            // Raw audio has no lines or SSE comments.
             staging.manner.comments = false;
             staging.manner.crlf = false;
         }
@@ -80,14 +80,14 @@ impl Play {
         Self::new(events.frames, broken, events.error, staging)
     }
 
-    /// A whole body that breaks in its middle.
+    /// Sends a non-streamed body in two halves, with an optional fault between them.
     pub(crate) fn halves(body: &Bytes, how: Option<How>, usage: &Usage, staging: Staging) -> Self {
         staging.ticket.produced_whole(usage);
         let (first, second) = (body.slice(..body.len() / 2), body.slice(body.len() / 2..));
         let frames: Arc<[Frame]> =
             [first, second].map(|bytes| Frame { bytes, weight: Weight::Nothing }).into();
         let mut staging = staging;
-        // Comments and line ends belong to event streams.
+        // Comments and line endings apply only to event streams.
         staging.manner.comments = false;
         staging.manner.crlf = false;
         Self::new(frames, how.map(|how| (1, how)), Bytes::new(), staging)
@@ -139,7 +139,7 @@ impl Play {
         self.next += 1;
         self.staging.ticket.produced(weight);
         if self.next == self.frames.len() && self.broken.is_none() {
-            // Before the bytes leave: who has read them all finds it counted.
+            // Count the request before the last bytes are sent, so that a client that has read them sees it counted.
             self.end(Outcome::Answered);
         }
         Step::Send(self.dressed(bytes))
@@ -159,13 +159,13 @@ impl Play {
             How::Cut => {
                 self.end(Outcome::Failed);
                 if self.error.is_empty() {
-                    // A whole body is shorter than it said: only closing can tell.
+                    // Without event framing, only closing the connection shows that the body is incomplete.
                     self.stage = Stage::Aborting(how);
                     return Step::Wait(Instant::now() + SETTLE);
                 }
                 Step::End
             }
-            // Without words for it only closing can tell.
+            // A body without an error event can signal failure only by closing the connection.
             How::Error | How::Garbage if self.error.is_empty() => self.break_off(How::Cut),
             How::Error => {
                 self.end(Outcome::Failed);
@@ -183,7 +183,7 @@ impl Play {
         self.stage = Stage::Ended;
     }
 
-    /// When the next frame is due, if that is not yet.
+    /// Returns the time at which the next frame is due, or `None` if it is already due.
     fn wait(&mut self, weight: Weight) -> Option<Instant> {
         let slow = if weight.is_chunk() { self.staging.manner.slow } else { Duration::ZERO };
         if self.staging.pace.is_zero() && slow.is_zero() {
@@ -197,7 +197,7 @@ impl Play {
         (self.due > Instant::now()).then_some(self.due)
     }
 
-    /// The frame as the manner wants it.
+    /// Applies the `comments` and `crlf` options to a frame.
     fn dressed(&self, bytes: Bytes) -> Bytes {
         let manner = &self.staging.manner;
         if !manner.comments && !manner.crlf {
@@ -206,7 +206,7 @@ impl Play {
         let mut text = Vec::with_capacity(bytes.len() + COMMENT.len() + 8);
         let comment = if manner.comments { COMMENT } else { b"" };
         for byte in comment.iter().chain(bytes.iter()) {
-            // JSON has no raw line feeds: each one ends a line.
+            // JSON contains no raw line feeds, so every line feed ends an SSE line.
             if *byte == b'\n' && manner.crlf {
                 text.push(b'\r');
             }
@@ -229,7 +229,7 @@ impl Play {
     pub(super) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Option<io::Result<BodyFrame<Bytes>>>> {
         loop {
             if std::mem::take(&mut self.yields) {
-                // Hyper flushes when the body has nothing for it: so pieces leave apart.
+                // Hyper flushes when the body is pending, so yielding here sends each chunk separately.
                 cx.waker().wake_by_ref();
                 return Poll::Pending;
             }
@@ -254,7 +254,8 @@ impl Play {
     }
 }
 
-/// The index of the frame after so many chunks, or after the last chunk if there are fewer.
+/// Returns the index of the frame that follows `after_chunks` chunks, or that follows the last chunk if there are
+/// fewer.
 fn break_index(frames: &[Frame], after_chunks: u64) -> usize {
     let chunks = || frames.iter().enumerate().filter(|(_, frame)| frame.weight.is_chunk());
     let skipped = usize::try_from(after_chunks).unwrap_or(usize::MAX);

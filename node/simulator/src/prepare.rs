@@ -1,4 +1,4 @@
-//! What a request asks of the simulator: the endpoint, the model and the script, or a refusal.
+//! Routes and validates a request, and determines its endpoint, model and failure script.
 
 use std::sync::Arc;
 
@@ -15,22 +15,22 @@ use super::stats::Recorded;
 use super::text::mix;
 use super::{anthropic, canned, form, gate, gemini, openai, route, strict};
 
-/// The header that scripts one request.
+/// The header that sets the script for a single request.
 const SCRIPT_HEADER: &str = "x-simulate";
-/// What separates a model's name from a script for its request.
+/// Separates a model name from the script for that request.
 const SCRIPT_SUFFIX: &str = "+fail:";
 
 pub(crate) enum Prepared {
-    /// A list of models: nothing to count or to break.
+    /// A response about models, which is not counted or scripted.
     List(Bytes),
     Play(Box<Scene>),
 }
 
-/// A request that passed the gate.
+/// A request that passed validation.
 pub(crate) struct Scene {
     pub(crate) model: String,
     pub(crate) schedule: Arc<Schedule>,
-    /// Rolls the chances of the schedule.
+    /// The seed for the schedule's random steps.
     pub(crate) seed: u64,
     pub(crate) work: SceneWork,
 }
@@ -105,7 +105,7 @@ impl Gate<'_> {
         })))
     }
 
-    /// The answer to a question about models.
+    /// Returns the response to a model list or model lookup, or `None` for other endpoints.
     fn list(&self, route: &Route) -> Result<Option<Bytes>, ApiError> {
         let default = ["simulated-model".to_owned()];
         let names = self.server.behaviour.models.as_deref().unwrap_or(&default);
@@ -113,7 +113,7 @@ impl Gate<'_> {
         let answer = match (&route.endpoint, route.dialect) {
             (Endpoint::Models, Dialect::OpenAi | Dialect::Cohere) => openai::models(names, created_s),
             (Endpoint::Models, Dialect::Anthropic) => anthropic::models(names),
-            // Amazon lists models elsewhere.
+            // Amazon lists models through a different API.
             (Endpoint::Models, Dialect::Gemini | Dialect::Amazon) => gemini::models(names),
             (Endpoint::Model(name), dialect) => {
                 self.known(name)?;
@@ -163,7 +163,8 @@ impl Gate<'_> {
         }
     }
 
-    /// The script for this request and the seed of its chances: the header's, the model's, or the server's.
+    /// Returns the request's schedule and seed. The script comes from the header, the model suffix or the server, in
+    /// that order.
     fn schedule(&self, suffix: Option<&str>) -> Result<(Arc<Schedule>, u64), ApiError> {
         let seed = self.server.behaviour.voice.seed;
         let header = match self.request.headers.get(SCRIPT_HEADER) {

@@ -1,5 +1,4 @@
-//! What an endpoint hands to delivery: a whole body or the events of a stream, with what each of them
-//! carries.
+//! The result of an endpoint handler: a complete body or the frames of a stream, with their token counts.
 
 use std::fmt::Write as _;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -11,25 +10,25 @@ use super::answer::{Usage, Voice};
 use super::text::mix;
 use super::tokens::{Cached, PrefixCache, Prompt};
 
-/// One request on its way to an answer.
+/// The input of an endpoint handler.
 pub(crate) struct Asked<'a> {
     pub(crate) body: &'a Value,
     pub(crate) model: &'a str,
-    /// Of the body's bytes.
+    /// The hash of the raw request body.
     pub(crate) fingerprint: u64,
     pub(crate) voice: &'a Voice,
     pub(crate) stamp: Stamp,
     pub(crate) cache: &'a Mutex<PrefixCache>,
 }
 
-/// What makes one answer differ from another with the same text.
+/// The request number and creation time, which distinguish responses that have the same text.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Stamp {
     pub(crate) number: u64,
     pub(crate) created_s: u64,
 }
 
-/// An answer in its dialect.
+/// A response encoded in the request's dialect.
 #[derive(Clone, Debug)]
 pub(crate) struct Reply {
     pub(crate) usage: Usage,
@@ -40,16 +39,16 @@ pub(crate) struct Reply {
 pub(crate) enum Form {
     /// JSON.
     Whole(Bytes),
-    /// Nothing but text.
+    /// Plain text.
     Text(Bytes),
     Events(Events),
 }
 
-/// A stream, framed as SSE with LF, or as Amazon frames it, or sound without any frame.
+/// A streamed body: SSE with LF line endings, Amazon's event stream, or unframed audio.
 #[derive(Clone, Debug)]
 pub(crate) struct Events {
     pub(crate) frames: Arc<[Frame]>,
-    /// The protocol's error event, for when the script asks for it.
+    /// The protocol's error event, sent if the script specifies `error@N`. Empty if the protocol has none.
     pub(crate) error: Bytes,
     pub(crate) content_type: &'static str,
 }
@@ -60,7 +59,7 @@ pub(crate) struct Frame {
     pub(crate) weight: Weight,
 }
 
-/// What a frame carries.
+/// The tokens that a frame carries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Weight {
     /// Framing only.
@@ -83,7 +82,7 @@ impl Asked<'_> {
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, PrefixCache> {
-        // A panic elsewhere leaves at most a prefix half remembered, which is a valid cache.
+        // A panic can at worst leave a prefix partly stored, and the cache is still valid then.
         self.cache.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -109,7 +108,7 @@ impl Weight {
         }
     }
 
-    /// Counts as a chunk for the failure script.
+    /// Returns whether the frame counts as a chunk for the failure script.
     pub(crate) fn is_chunk(self) -> bool {
         match self {
             Self::Nothing | Self::Hidden(_) => false,
@@ -123,7 +122,7 @@ impl Weight {
 pub(crate) struct Frames(Vec<Frame>);
 
 impl Frames {
-    /// A frame without an event name (OpenAI's chat).
+    /// Adds an event without a name, as in OpenAI's Chat Completions.
     pub(crate) fn data(&mut self, json: &str, weight: Weight) {
         self.push(format!("data: {json}\n\n"), weight);
     }
@@ -136,14 +135,14 @@ impl Frames {
         Events { frames: self.0.into(), error: error.into(), content_type: "text/event-stream" }
     }
 
-    /// Bytes that no event is around.
+    /// Adds bytes without event framing.
     pub(crate) fn raw(&mut self, bytes: Bytes, weight: Weight) {
         if !bytes.is_empty() {
             self.0.push(Frame { bytes, weight });
         }
     }
 
-    /// A stream that has no words for a failure.
+    /// Finishes a stream that has no error event.
     pub(crate) fn finish_raw(self, content_type: &'static str) -> Events {
         Events { frames: self.0.into(), error: Bytes::new(), content_type }
     }
@@ -158,7 +157,7 @@ pub(crate) fn event(name: &str, json: &str) -> String {
     format!("event: {name}\ndata: {json}\n\n")
 }
 
-/// A JSON string literal.
+/// Encodes `text` as a JSON string literal.
 pub(crate) fn quoted(text: &str) -> String {
     let mut out = String::with_capacity(text.len() + 2);
     out.push('"');
@@ -178,7 +177,7 @@ pub(crate) fn quoted(text: &str) -> String {
     out
 }
 
-/// Tokens joined into the chunks of a stream, each with its number of tokens.
+/// Groups tokens into stream chunks. Returns each chunk's text and token count.
 pub(crate) fn chunks(tokens: &[String], chunk_tokens: usize) -> impl Iterator<Item = (String, u64)> {
     tokens.chunks(chunk_tokens.max(1)).map(|chunk| (chunk.concat(), chunk.len() as u64))
 }

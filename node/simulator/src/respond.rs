@@ -1,4 +1,4 @@
-//! One request, from its head to the beginning of its answer.
+//! Handles one request, from reading its body to sending the response headers.
 
 use std::io;
 use std::sync::Arc;
@@ -26,11 +26,11 @@ use super::wire::Fate;
 use super::{anthropic, bedrock, cohere, control, counts, embeddings, gemini, openai, route, typesafe};
 
 const MOST_BODY_BYTES: usize = 64 << 20;
-/// Where requests are counted whose model could not be read.
+/// The stats key for requests whose model could not be determined.
 const NO_MODEL: &str = "-";
 const JSON: &str = "application/json";
 
-/// An error closes the connection without an answer.
+/// Handles a request. An error closes the connection without a response.
 pub(crate) async fn respond(
     server: Arc<Server>,
     fate: Fate,
@@ -87,7 +87,7 @@ impl Exchange<'_> {
                 ticket.end(Outcome::Failed);
                 return Err(io::ErrorKind::ConnectionAborted.into());
             }
-            // The ticket is held until the client leaves.
+            // The tracker stays alive until the client disconnects.
             Action::Hang => std::future::pending().await,
             Action::Refuse(refusal) => {
                 self.pause(&manner, Duration::ZERO).await;
@@ -158,7 +158,7 @@ impl Exchange<'_> {
             Endpoint::Converse { stream } => bedrock::reply(&asked, *stream),
             Endpoint::Invoke { stream: false } if asked.model.contains("embed") => embeddings::invoke(&asked),
             Endpoint::Invoke { stream } => bedrock::invoke(&asked, *stream),
-            // Answered before; a list that is asked for again says nothing wrong.
+            // Not reached: `prepare` responds to these endpoints.
             Endpoint::Models | Endpoint::Model(_) => {
                 Err(ApiError::new(StatusCode::NOT_FOUND, "no such path"))
             }
@@ -225,7 +225,7 @@ impl Exchange<'_> {
         response
     }
 
-    /// The time to the first byte.
+    /// Sleeps for the configured time to first byte, plus `extra`.
     async fn pause(&self, manner: &Manner, and: Duration) {
         let pause = manner.latency.unwrap_or(self.server.behaviour.latency) + and;
         if !pause.is_zero() {
@@ -261,7 +261,7 @@ impl Exchange<'_> {
             Dialect::Cohere => HeaderName::from_static("x-debug-trace-id"),
             Dialect::Amazon => HeaderName::from_static("x-amzn-requestid"),
         };
-        let id = self.request_id().parse().expect("hexadecimal digits are fit for a header");
+        let id = self.request_id().parse().expect("a hex request id is a valid header value");
         response.headers_mut().insert(name, id);
     }
 

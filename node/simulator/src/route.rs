@@ -1,5 +1,4 @@
-//! Which endpoint a path means. Paths are matched by their ends, so that any prefix a gateway adds is
-//! fine.
+//! Maps a request path to an endpoint. Paths are matched by suffix, so a gateway may add any prefix.
 
 use http::{HeaderMap, Method, StatusCode, Uri};
 use percent_encoding::percent_decode_str;
@@ -22,7 +21,7 @@ pub(crate) enum Endpoint {
     Chat,
     Completions,
     Embeddings,
-    /// The same in another's words.
+    /// Google's and Cohere's embedding APIs.
     Embed(Call),
     Responses,
     Messages,
@@ -30,7 +29,7 @@ pub(crate) enum Endpoint {
     Images,
     InputTokens,
     Tokenize,
-    /// The same at Google and at Amazon.
+    /// Token counting at Google (`CountContents`) and Amazon (`CountConverse`).
     CountContents,
     CountConverse,
     Rerank,
@@ -44,11 +43,11 @@ pub(crate) enum Endpoint {
     Generate {
         stream: bool,
     },
-    /// Bedrock's words for all models.
+    /// Bedrock's model-independent API.
     Converse {
         stream: bool,
     },
-    /// Anthropic's own, at Bedrock.
+    /// Bedrock's InvokeModel, with a body in the model's native format.
     Invoke {
         stream: bool,
     },
@@ -62,11 +61,11 @@ pub(crate) struct Route {
     pub(crate) dialect: Dialect,
     /// The deployment in an Azure path.
     pub(crate) deployment: Option<String>,
-    /// The model in a path of Google's or Amazon's.
+    /// The model in a Google or Amazon path.
     pub(crate) model: Option<String>,
 }
 
-/// The dialect that an error should be told in when the path does not say.
+/// Infers the dialect, for errors and for paths that several dialects share.
 pub(crate) fn guess(dialects: Dialects, path: &str, headers: &HeaderMap) -> Dialect {
     let says_anthropic = || path.contains("/messages") || headers.contains_key("anthropic-version");
     match dialects {
@@ -113,7 +112,7 @@ pub(crate) fn find(
     if deployment.is_some() && !uri.query().unwrap_or_default().contains("api-version=") {
         return Err(ApiError::new(StatusCode::NOT_FOUND, "Resource not found: no api-version").code("404"));
     }
-    // There the body names the model.
+    // For Anthropic's token counting on Vertex AI, the model is in the body.
     let named = google(path)
         .filter(|_| endpoint != Endpoint::CountTokens)
         .or_else(|| amazon(path))
@@ -125,12 +124,12 @@ pub(crate) fn find(
     Ok(Route { endpoint, dialect, deployment, model })
 }
 
-/// Model and verb of a path of Google's.
+/// Returns the model and verb of a Google path.
 fn google(path: &str) -> Option<(&str, &str)> {
     path.rsplit_once("/models/")?.1.rsplit_once(':')
 }
 
-/// Model and operation of a path of Amazon's.
+/// Returns the model and operation of an Amazon path.
 fn amazon(path: &str) -> Option<(&str, &str)> {
     path.rsplit_once("/model/")?.1.rsplit_once('/')
 }

@@ -1,20 +1,20 @@
-//! The smallest value that a JSON Schema allows, for structured output and tool arguments.
+//! Generates a minimal value that matches a JSON Schema, for structured output and tool arguments.
 //!
-//! Covers what clients generate: types, required properties, enums and constants, bounds, formats,
-//! local `$ref`, `anyOf`, `oneOf`, `allOf`. What it does not know it reads as no restriction.
+//! Supports what clients generate: types, required properties, enums and constants, bounds, formats, local `$ref`,
+//! `anyOf`, `oneOf` and `allOf`. Other keywords are ignored.
 
 use std::cell::Cell;
 
 use serde_json::{Map, Value, json};
 
-/// Deeper than any real schema; a recursive one ends here.
+/// Deeper than any real schema. Stops the expansion of recursive schemas.
 const DEEPEST: u32 = 24;
-/// Values in one answer: a schema of a few lines can ask for billions.
+/// The limit on values in one response, because a schema of a few lines can require billions.
 const MOST_VALUES: u32 = 10_000;
-/// No answer needs more items or characters than this, whatever the schema says.
+/// The limit on array items and string characters, regardless of the schema.
 const LONGEST: u64 = 1000;
 
-/// A value that `schema` allows.
+/// Returns a value that matches `schema`.
 pub(crate) fn example(schema: &Value) -> Value {
     let left = Cell::new(MOST_VALUES);
     Example { root: schema, left }.of(schema, 0)
@@ -22,7 +22,7 @@ pub(crate) fn example(schema: &Value) -> Value {
 
 struct Example<'a> {
     root: &'a Value,
-    /// Values that may still be made.
+    /// The number of values that may still be generated.
     left: Cell<u32>,
 }
 
@@ -94,7 +94,8 @@ fn fixed(schema: &Value) -> Option<&Value> {
     schema.get("const").or_else(|| schema["enum"].get(0)).or_else(|| schema.get("default"))
 }
 
-/// The schema's type; of several the first that is not null; of none what its other words say.
+/// Returns the schema's type: the first non-null one if there are several, or one inferred from other keywords if there
+/// is none.
 fn kind(schema: &Value) -> &str {
     match &schema["type"] {
         Value::String(kind) => kind,

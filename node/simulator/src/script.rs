@@ -1,30 +1,30 @@
-//! The failure script: the one grammar for `--fail`, the header `x-simulate`, the model suffix
-//! `+fail:…` and `POST /simulate/reset?fail=…`.
+//! The failure script. The same grammar is used by `--fail`, the `x-simulate` header, the model suffix `+fail:…` and
+//! `POST /simulate/reset?fail=…`.
 //!
 //! ```text
 //! script  = item ("," item)*
-//! item    = step | chance | manner
-//! step    = action [ "*" COUNT ]            requests in order
-//! chance  = action "@" PROBABILITY          0 to 1, seeded; tried before the steps
-//! action  = "ok"                            answer well
-//!         | STATUS (":" NAME "=" VALUE)*    400 to 599 in the dialect's error shape; NAME is a response
-//!                                           header, or `code` for the error's code
-//!         | "html" STATUS                   an HTML page, as proxies in front of providers send
+//! item    = step | random | option
+//! step    = action [ "*" COUNT ]            applied to requests in order
+//! random  = action "@" PROBABILITY          0 to 1, seeded; evaluated before the steps
+//! action  = "ok"                            respond normally
+//!         | STATUS (":" NAME "=" VALUE)*    400 to 599 in the dialect's error format; NAME is a response
+//!                                           header, or `code` for the error code
+//!         | "html" STATUS                   an HTML error page, as sent by a proxy
 //!         | "drop"                          close the connection before the headers
-//!         | "hang"                          never answer
-//!         | break "@" CHUNKS                after so many chunks that carry output
-//! break   = "reset"                         TCP reset
-//!         | "cut"                           a clean, early end
-//!         | "error"                         the protocol's error event, then the end
-//!         | "stall"                         no more bytes, connection kept
-//!         | "garbage"                       one malformed event, then on as if nothing was
-//! manner  = "slow=" DURATION | "latency=" DURATION | "tokens=" N | "bytes=" N | "comments" | "crlf"
-//!         | "as=" NAME                      counted under this name, not under the model's
+//!         | "hang"                          never respond
+//!         | fault "@" CHUNKS                after this many chunks of output
+//! fault   = "reset"                         TCP reset
+//!         | "cut"                           end the body early, without an error
+//!         | "error"                         send the protocol's error event, then end
+//!         | "stall"                         stop sending, but keep the connection open
+//!         | "garbage"                       send one malformed event, then continue
+//! option  = "slow=" DURATION | "latency=" DURATION | "tokens=" N | "bytes=" N | "comments" | "crlf"
+//!         | "as=" NAME                      count the request under this name instead of the model's
 //! ```
 //!
-//! A step without a count holds for one request, but the last one holds for all that follow; after a
-//! last step with a count, requests are answered well. A chance for a break is written
-//! `reset@5@0.1`. Manners are not steps: they hold for every request of the script.
+//! A step without a count applies to one request or, if it is the last step, to all remaining requests. If the last
+//! step has a count, later requests get normal responses. A random fault is written `reset@5@0.1`. Options apply to
+//! every request that uses the script.
 
 mod parse;
 
@@ -33,7 +33,7 @@ use std::time::Duration;
 
 use super::text::{Dice, mix};
 
-/// What to do with requests, in order, by chance, and in which manner.
+/// A parsed failure script.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Script {
     steps: Vec<Step>,
@@ -44,7 +44,7 @@ pub(crate) struct Script {
 #[derive(Clone, Debug, PartialEq)]
 struct Step {
     action: Action,
-    /// None: for all requests that follow (last step) or for one (any other).
+    /// The repeat count. `None` means all remaining requests for the last step, and one request for other steps.
     times: Option<u64>,
 }
 
@@ -54,7 +54,7 @@ struct Chance {
     probability: f64,
 }
 
-/// What happens to one request.
+/// The action for one request.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Action {
     Answer,
@@ -65,7 +65,7 @@ pub(crate) enum Action {
     Break(Break),
 }
 
-/// An error status in the dialect's shape.
+/// An error response in the dialect's format.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Refusal {
     pub(crate) status: http::StatusCode,
@@ -73,11 +73,11 @@ pub(crate) struct Refusal {
     pub(crate) headers: Vec<(http::HeaderName, http::HeaderValue)>,
 }
 
-/// An answer that goes wrong after it began.
+/// A failure after the response has started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Break {
     pub(crate) how: How,
-    /// Chunks that carry output and are sent before.
+    /// The number of output chunks that are sent before the fault.
     pub(crate) after_chunks: u64,
 }
 
@@ -90,32 +90,32 @@ pub(crate) enum How {
     Garbage,
 }
 
-/// How answers are sent, whatever they are.
+/// Options that apply to every response.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Manner {
     /// Extra time before each chunk.
     pub(crate) slow: Duration,
-    /// Time to the first byte, in place of the simulator's own.
+    /// Overrides `--latency`.
     pub(crate) latency: Option<Duration>,
-    /// Output tokens, in place of the simulator's own.
+    /// Overrides `--tokens`.
     pub(crate) tokens: Option<u64>,
-    /// The body leaves in pieces of this many bytes.
+    /// Splits the body into writes of this many bytes.
     pub(crate) piece_bytes: Option<usize>,
-    /// An SSE comment before each event.
+    /// Sends an SSE comment before each event.
     pub(crate) comments: bool,
-    /// SSE lines end with CR LF.
+    /// Ends SSE lines with CRLF.
     pub(crate) crlf: bool,
-    /// The name under which it is counted, in place of the model's.
+    /// The stats key to use instead of the model name.
     pub(crate) counted_as: Option<String>,
 }
 
-/// A script and how far it has been played.
+/// A script and the current position in it.
 #[derive(Debug, Default)]
 pub(crate) struct Schedule {
     script: Script,
-    /// All requests that asked.
+    /// The number of requests so far.
     asked: AtomicU64,
-    /// Requests that took a step (no chance hit them).
+    /// The number of requests that took a sequential step because no random step applied.
     stepped: AtomicU64,
 }
 
@@ -132,7 +132,7 @@ impl Schedule {
         &self.script
     }
 
-    /// The next request's action. The same seed gives the same sequence.
+    /// Returns the action for the next request. The same seed gives the same sequence.
     pub(crate) fn next(&self, seed: u64) -> &Action {
         let script = &self.script;
         if script.steps.is_empty() && script.chances.is_empty() {

@@ -1,5 +1,4 @@
-//! The socket side: accepts connections, serves HTTP/1.1 and HTTP/2 on them, and holds what all
-//! requests share.
+//! Accepts connections, serves HTTP/1.1 and HTTP/2 on them, and holds the state that requests share.
 
 use std::future::Future;
 use std::io;
@@ -22,12 +21,12 @@ use super::stats::Stats;
 use super::tokens::PrefixCache;
 use super::wire::{Fate, Wire};
 
-/// After a failed accept (no file descriptors left, most likely), instead of spinning.
+/// The delay after a failed accept (usually caused by a lack of file descriptors), to avoid a busy loop.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
-/// Above what any load test opens on one connection.
+/// More streams than any load test opens on one connection.
 const MOST_H2_STREAMS: u32 = 10_000;
 
-/// What all requests share.
+/// The state that all requests share.
 pub(crate) struct Server {
     pub(crate) behaviour: Behaviour,
     pub(crate) canned: Option<Canned>,
@@ -39,15 +38,15 @@ pub(crate) struct Server {
     pub(crate) started_unix_s: u64,
 }
 
-/// The command: listens, says so in one line, and serves until it is interrupted.
+/// Runs `tollgate simulate-provider`: prints the listening address and serves until SIGINT or SIGTERM.
 pub async fn run(options: Options) -> Result<(), StartError> {
     let failed = |what: &str, error: io::Error| StartError(format!("simulate-provider: {what}: {error}"));
     let listener = TcpListener::bind(&options.listen)
         .await
-        .map_err(|error| failed(&format!("can't listen on {}", options.listen), error))?;
-    let address = listener.local_addr().map_err(|error| failed("no local address", error))?;
-    let stop = interrupted().map_err(|error| failed("can't wait for signals", error))?;
-    let server = Server::new(Behaviour::from(&options)).map_err(|error| failed("can't start", error))?;
+        .map_err(|error| failed(&format!("cannot listen on {}", options.listen), error))?;
+    let address = listener.local_addr().map_err(|error| failed("cannot read the local address", error))?;
+    let stop = interrupted().map_err(|error| failed("cannot install signal handlers", error))?;
+    let server = Server::new(Behaviour::from(&options)).map_err(|error| failed("cannot start", error))?;
     let spoken = match options.dialect {
         Dialects::Openai => "openai",
         Dialects::Anthropic => "anthropic",
@@ -56,7 +55,7 @@ pub async fn run(options: Options) -> Result<(), StartError> {
         Dialects::All => "openai, anthropic, gemini, bedrock",
     };
     println!(
-        "simulate-provider listening on http://{address} ({spoken}; {} tokens an answer; seed {})",
+        "simulate-provider listening on http://{address} ({spoken}; {} tokens per response; seed {})",
         options.tokens, options.seed
     );
     let server = Arc::new(server);
@@ -67,7 +66,7 @@ pub async fn run(options: Options) -> Result<(), StartError> {
     Ok(())
 }
 
-/// Serves until `stop`, then closes all connections at once.
+/// Serves until `stop` completes, then closes all connections immediately.
 pub async fn serve(
     listener: TcpListener,
     behaviour: Behaviour,
@@ -94,7 +93,7 @@ impl Server {
             schedule: RwLock::new(Arc::new(Schedule::new(behaviour.script.clone()))),
             numbers: AtomicU64::new(1),
             started: Instant::now(),
-            // A clock before 1970 makes answers look old, which hurts nobody.
+            // A clock set before 1970 only makes the response timestamps wrong.
             started_unix_s: since_epoch.map_or(0, |since| since.as_secs()),
             behaviour,
         })
@@ -108,7 +107,7 @@ impl Server {
         self.schedule().script().clone()
     }
 
-    /// Forgets everything and plays `schedule` from its beginning.
+    /// Clears the prefix cache and the stats, and replaces the schedule.
     pub(crate) fn restart(&self, schedule: Schedule) {
         *self.schedule.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(schedule);
         *self.cache.lock().unwrap_or_else(PoisonError::into_inner) = PrefixCache::default();
@@ -118,7 +117,7 @@ impl Server {
 
 async fn accept(listener: TcpListener, server: Arc<Server>, stop: impl Future<Output = ()>) {
     let mut stop = pin!(stop);
-    // Dropped at the end, which closes what is open: hung requests would never end by themselves.
+    // Dropping the set closes all open connections. Hanging requests would otherwise never end.
     let mut connections = JoinSet::new();
     loop {
         tokio::select! {
@@ -134,9 +133,9 @@ async fn accept(listener: TcpListener, server: Arc<Server>, stop: impl Future<Ou
     }
 }
 
-/// One connection, from its first request to its last.
+/// Serves one connection until it closes.
 async fn converse(stream: TcpStream, server: Arc<Server>) {
-    // Fails only on a socket that is closed already.
+    // Fails only if the socket is already closed.
     let _ = stream.set_nodelay(true);
     let fate = Fate::default();
     let service = service_fn({
@@ -145,11 +144,11 @@ async fn converse(stream: TcpStream, server: Arc<Server>) {
     });
     let mut builder = auto::Builder::new(TokioExecutor::new());
     builder.http2().max_concurrent_streams(MOST_H2_STREAMS);
-    // Errors are clients that left and failures that the script asked for: both are counted elsewhere.
+    // An error is a client disconnect or a scripted failure. Both are counted in the stats.
     let _ = builder.serve_connection(Wire::new(stream, fate), service).await;
 }
 
-/// Ends at the first interrupt or request to terminate.
+/// Returns a future that completes on SIGINT or SIGTERM.
 fn interrupted() -> io::Result<impl Future<Output = ()>> {
     use tokio::signal::unix::{SignalKind, signal};
     let mut interrupt = signal(SignalKind::interrupt())?;

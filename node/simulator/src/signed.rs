@@ -1,4 +1,4 @@
-//! Whether a request for Amazon is signed as Amazon wants it.
+//! Verifies AWS Signature Version 4 on Bedrock requests.
 
 use http::{HeaderName, StatusCode};
 use jiff::{SignedDuration, Timestamp};
@@ -10,10 +10,10 @@ use tollgate_upstream::aws::sigv4::{self, Scope, Signable};
 use super::error::ApiError;
 use super::stats::Recorded;
 
-/// A request that was signed longer ago is refused.
+/// The maximum difference between the signing time and the current time.
 const LONGEST: SignedDuration = SignedDuration::from_mins(15);
 
-/// A pair of keys, as the command line has it.
+/// An AWS access key, parsed from `ID:SECRET`.
 #[derive(Clone, Debug)]
 pub(crate) struct AwsKey(AwsKeys);
 
@@ -24,14 +24,14 @@ impl std::str::FromStr for AwsKey {
         let (id, secret) = text
             .split_once(':')
             .filter(|(id, secret)| !id.is_empty() && !secret.is_empty())
-            .ok_or("expected the id of a key, a colon, and its secret")?;
+            .ok_or("expected ID:SECRET (an access key id and its secret)")?;
         let secret_access_key = Sensitive::new(secret);
         Ok(Self(AwsKeys { access_key_id: id.to_owned(), secret_access_key, session_token: None }))
     }
 }
 
 impl AwsKey {
-    /// Refuses what is not signed with these keys, or not now.
+    /// Rejects a request that is not signed with this key or whose signature has expired.
     pub(crate) fn check(&self, request: &Recorded) -> Result<(), ApiError> {
         let header = |name: &str| {
             let name = HeaderName::try_from(name).ok()?;
@@ -71,7 +71,7 @@ impl AwsKey {
     }
 }
 
-/// The credential's parts, and the names of what is signed.
+/// Returns the components of `Credential` and the names in `SignedHeaders`.
 fn parts(authorization: &str) -> Option<(Vec<&str>, Vec<&str>)> {
     let rest = authorization.strip_prefix("AWS4-HMAC-SHA256 ")?;
     let field = |name: &str| rest.split(", ").find_map(|part| part.strip_prefix(name)?.strip_prefix('='));

@@ -1,18 +1,18 @@
-//! Sound that players take: a plain tone as WAV or raw samples, or silence as MP3.
+//! Generates playable audio: a tone as WAV or raw PCM, or silence as MP3.
 
 use bytes::Bytes;
 
-/// What a token of spoken output lasts.
+/// The duration of one audio output token.
 const TOKEN_MS: u64 = 50;
-/// Samples of 16 bits, one channel: what OpenAI sends as `pcm`.
+/// OpenAI's `pcm` format: 24 kHz, 16-bit, mono.
 const RATE_HZ: u32 = 24_000;
 const SAMPLE_BYTES: u32 = 2;
 const SECOND_BYTES: u32 = RATE_HZ * SAMPLE_BYTES;
-/// MPEG-2 Layer III, 32 kbit/s, 24 kHz, one channel: 24 ms, in 96 bytes. Zeros after the head are silence.
+/// MPEG-2 Layer III, 32 kbit/s, 24 kHz, mono. A frame is 96 bytes and lasts 24 ms. Zeros after the header are silence.
 const MP3_HEAD: [u8; 4] = [0xff, 0xf3, 0x44, 0xc0];
 const MP3_FRAME_BYTES: usize = 96;
 const MP3_FRAMES_PER_TOKEN: u64 = 2;
-/// What packed speech usually takes.
+/// The typical byte rate of compressed speech.
 const PACKED_SECOND_BYTES: u64 = 4_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,14 +40,14 @@ impl Format {
         }
     }
 
-    /// What stands before the sound of so many tokens.
+    /// Returns the file header for `tokens` tokens of audio. Only WAV has one.
     pub(crate) fn head(self, tokens: u64) -> Bytes {
         if self != Self::Wav {
             return Bytes::new();
         }
         let data =
             u32::try_from(tokens * TOKEN_MS).unwrap_or(u32::MAX / SECOND_BYTES) * (SECOND_BYTES / 1_000);
-        // Plain samples, one channel; then how many bytes a sample has, and how many bits.
+        // PCM format and one channel, then bytes per sample and bits per sample.
         let (format, sample) = (0x0001_0001_u32, (16 << 16) | SAMPLE_BYTES);
         let head = [
             *b"RIFF",
@@ -66,7 +66,7 @@ impl Format {
         Bytes::from(head)
     }
 
-    /// The sound of so many tokens.
+    /// Returns `tokens` tokens of audio data.
     pub(crate) fn sound(self, tokens: u64) -> Bytes {
         if self == Self::Mp3 {
             let frames = usize::try_from(tokens * MP3_FRAMES_PER_TOKEN).unwrap_or(0);
@@ -80,7 +80,7 @@ impl Format {
     }
 }
 
-/// How long a recording lasts: what a WAV file says, or what its bytes are usually.
+/// Estimates a recording's duration from its size, using the byte rate in its WAV header or else a typical rate.
 pub(crate) fn length_ms(recording: &[u8]) -> u64 {
     let number =
         |at: usize| recording.get(at..at + 4).and_then(|bytes| bytes.try_into().ok()).map(u32::from_le_bytes);

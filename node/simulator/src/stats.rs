@@ -1,5 +1,4 @@
-//! What the simulator produced, counted when it was produced: the truth that a gateway's ledger can be
-//! compared with.
+//! Counts requests and tokens as they are produced. Tests compare a gateway's ledger with these counts.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -12,13 +11,13 @@ use serde_json::{Map, Value, json};
 use super::answer::Usage;
 use super::reply::Weight;
 
-/// Requests remembered.
+/// The number of recent requests that are kept.
 const REMEMBERED: usize = 100;
-/// Of a longer body only the beginning is remembered.
+/// A longer body is truncated in `/simulate/requests`.
 const REMEMBERED_BODY_BYTES: usize = 1 << 20;
-/// Names counted apart; clients choose them, so there must be an end.
+/// The number of models that are counted separately. Clients choose the names, so a limit is needed.
 const MODELS: usize = 1000;
-/// Where models past that are counted.
+/// The stats key for models beyond that limit.
 const OTHERS: &str = "(others)";
 
 #[derive(Debug, Default)]
@@ -27,12 +26,12 @@ pub(crate) struct Stats {
     recent: Mutex<VecDeque<Arc<Recorded>>>,
 }
 
-/// A request as it came.
+/// A request as it was received.
 #[derive(Debug)]
 pub(crate) struct Recorded {
-    /// Counted from 1.
+    /// Starts at 1.
     pub(crate) number: u64,
-    /// Since the simulator started.
+    /// Milliseconds since the simulator started.
     pub(crate) at_ms: u64,
     pub(crate) method: Method,
     pub(crate) uri: Uri,
@@ -59,12 +58,12 @@ struct Counts {
 pub(crate) enum Outcome {
     Answered,
     Failed,
-    /// The client went away first.
+    /// The client disconnected before the response ended.
     Cancelled,
 }
 
 impl Stats {
-    /// Counts a request for `model`; it ends with the ticket.
+    /// Counts a new request for `model`. The returned tracker records its tokens and outcome.
     pub(crate) fn open(&self, model: &str) -> Ticket {
         let counts = self.counts(model);
         counts.requests.fetch_add(1, Relaxed);
@@ -79,7 +78,8 @@ impl Stats {
         recent.push_back(request);
     }
 
-    /// Forgets everything. Requests under way count on where nobody looks any more.
+    /// Clears all counters and recorded requests. In-flight requests keep updating counters that are no longer
+    /// reported.
     pub(crate) fn reset(&self) {
         self.models.write().unwrap_or_else(PoisonError::into_inner).clear();
         self.recent.lock().unwrap_or_else(PoisonError::into_inner).clear();
@@ -119,7 +119,7 @@ impl Stats {
     }
 }
 
-/// One request being counted. Dropped before its end, the client went away.
+/// Counts one request. If it is dropped before `end`, the request counts as cancelled.
 #[derive(Debug)]
 pub(crate) struct Ticket {
     counts: Arc<Counts>,
@@ -134,7 +134,7 @@ enum State {
 }
 
 impl Ticket {
-    /// The prompt was read: its tokens are spent whatever follows.
+    /// Records the input tokens, which are charged regardless of the outcome.
     pub(crate) fn read(&self, usage: &Usage) {
         self.counts.input.fetch_add(usage.input, Relaxed);
         self.counts.cached.fetch_add(usage.cached, Relaxed);
@@ -158,7 +158,7 @@ impl Ticket {
         self.counts.reasoning.fetch_add(usage.reasoning, Relaxed);
     }
 
-    /// The first end counts.
+    /// Records the outcome. Later calls have no effect.
     pub(crate) fn end(&mut self, outcome: Outcome) {
         if self.state == State::Streaming {
             self.counts.open_streams.fetch_sub(1, Relaxed);

@@ -1,7 +1,8 @@
-//! What real providers refuse and imitators pass over (`--strict`): so that a request which is fine here is fine there. Each rule is one
-//! that a provider's documents or refusals state, and the words are like its own.
+//! `--strict`: rejects requests that real providers reject but mocks usually accept, so that a request that passes here
+//! also passes in production. Each rule comes from a provider's documentation or error responses, and its message
+//! resembles the provider's.
 //!
-//! The model's name says whose rules count.
+//! The model name selects the provider whose rules apply.
 
 use http::StatusCode;
 use serde_json::Value;
@@ -9,7 +10,7 @@ use serde_json::Value;
 use super::error::ApiError;
 use super::route::Endpoint;
 
-/// Keywords that Claude's structured outputs refuse.
+/// JSON Schema keywords that Claude's structured outputs reject.
 const REFUSED_IN_SCHEMAS: [&str; 13] = [
     "minimum",
     "maximum",
@@ -96,7 +97,7 @@ fn anthropic(model: &str, body: &Value) -> Result<(), ApiError> {
     strict.into_iter().map(|tool| &tool["input_schema"]).chain([answers]).try_for_each(schema)
 }
 
-/// Only schemas that are followed to the letter have these rules.
+/// These rules apply only to strict tools and structured output.
 fn schema(schema: &Value) -> Result<(), ApiError> {
     let Some(members) = schema.as_object() else { return Ok(()) };
     if let Some(keyword) = members.keys().find(|name| REFUSED_IN_SCHEMAS.contains(&name.as_str())) {
@@ -131,7 +132,7 @@ fn openai(model: &str, body: &Value) -> Result<(), ApiError> {
     samplers(model, body, &body["reasoning_effort"])
 }
 
-/// Models that reason choose themselves how to draw.
+/// Reasoning models reject sampling parameters.
 fn samplers(model: &str, body: &Value, effort: &Value) -> Result<(), ApiError> {
     let never = ["gpt-3", "gpt-4", "-chat"].iter().any(|name| model.contains(name));
     let may_not = model.starts_with("gpt-5.") || model.starts_with("gpt-6");
@@ -155,7 +156,7 @@ fn samplers(model: &str, body: &Value, effort: &Value) -> Result<(), ApiError> {
     Ok(())
 }
 
-/// Its own client's types have no other fields.
+/// Rejects fields that Mistral's SDK types do not have.
 fn mistral(body: &Value) -> Result<(), ApiError> {
     for name in ["max_completion_tokens", "stream_options", "reasoning_content"] {
         let is_there =
@@ -181,7 +182,7 @@ fn deepseek(body: &Value) -> Result<(), ApiError> {
     Ok(())
 }
 
-/// As in servers for open models.
+/// The chat template rule of servers for open-weight models.
 fn template(body: &Value) -> Result<(), ApiError> {
     let is_late = each(&body["messages"]).skip(1).any(|message| message["role"] == "system");
     if is_late { refused("System message must be at the beginning.") } else { Ok(()) }

@@ -1,7 +1,6 @@
-//! Seeded words: everything the simulator says follows from a seed, so that the same request gets the
-//! same answer from every simulator that was started alike.
+//! Deterministic text generation. Simulators with the same seed give the same response to the same request.
 
-/// A splitmix64 sequence: small, fast, and the same everywhere.
+/// The SplitMix64 generator, which is small, fast and gives the same sequence on every platform.
 #[derive(Clone, Debug)]
 pub(crate) struct Dice(u64);
 
@@ -15,30 +14,30 @@ impl Dice {
         scramble(self.0)
     }
 
-    /// At least 0, less than 1.
+    /// Returns a number in `[0, 1)`.
     pub(crate) fn fraction(&mut self) -> f64 {
         f64::from((self.roll() >> 32) as u32) / (f64::from(u32::MAX) + 1.0)
     }
 
     fn pick<'a>(&mut self, words: &[&'a str]) -> &'a str {
         let index = self.roll() % words.len() as u64;
-        words[usize::try_from(index).expect("smaller than the list")]
+        words[usize::try_from(index).expect("the index is less than the list's length")]
     }
 }
 
-/// Two numbers made one.
+/// Hashes two numbers into one.
 pub(crate) fn mix(a: u64, b: u64) -> u64 {
     scramble(scramble(a.wrapping_add(0x9e37_79b9_7f4a_7c15)) ^ b)
 }
 
-/// FNV-1a over the bytes: stable across builds and machines, which the standard hasher is not.
+/// The FNV-1a hash. Unlike the standard hasher, it is stable across builds and machines.
 pub(crate) fn fingerprint(bytes: &[u8]) -> u64 {
     bytes
         .iter()
         .fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3))
 }
 
-/// So many tokens of prose: words with their leading space, and full stops.
+/// Generates `tokens` tokens of filler text. A token is a word with its leading space, or a period.
 pub(crate) fn prose(seed: u64, tokens: u64) -> Vec<String> {
     let mut dice = Dice::new(seed);
     let mut left_in_sentence = 0;
@@ -69,9 +68,9 @@ pub(crate) fn prose(seed: u64, tokens: u64) -> Vec<String> {
     out
 }
 
-/// What the built-in demo model says.
+/// The built-in demo model's reply.
 pub(crate) fn greeting(question: &str) -> String {
-    /// Enough to see that the question arrived.
+    /// Enough to show that the message arrived.
     const ECHO_CHARS: usize = 300;
     let mut echo: String = question.trim().chars().take(ECHO_CHARS).collect();
     if question.trim().chars().count() > ECHO_CHARS {
@@ -94,7 +93,7 @@ fn scramble(mut z: u64) -> u64 {
     z ^ (z >> 31)
 }
 
-/// Lower-case ASCII, so that a word is a token of the simulator's tokenizer.
+/// Lowercase ASCII, so that each word is one token for the simulator's tokenizer.
 #[rustfmt::skip]
 const WORDS: &[&str] = &[
     "amber", "anchor", "autumn", "basket", "beacon", "birch", "bridge", "candle", "canyon", "carries",

@@ -1,36 +1,35 @@
-//! The simulator's own tokenizer, and which prefixes it has seen.
+//! The simulator's tokenizer and prompt prefix cache.
 //!
-//! A run of letters, digits and underscores is one token, any other visible character is one token,
-//! white space belongs to the token after it and is free. So text never has more tokens than bytes, as
-//! with real tokenizers. Besides text: each message costs [`MESSAGE_TOKENS`], a chat prompt
-//! [`PRIMING_TOKENS`] more, an image [`IMAGE_TOKENS`].
+//! A run of letters, digits and underscores is one token, and so is any other visible character. Whitespace is part of
+//! the following token. As with real tokenizers, a text therefore never has more tokens than bytes. In addition, each
+//! message costs [`MESSAGE_TOKENS`], each chat prompt [`PRIMING_TOKENS`] and each image [`IMAGE_TOKENS`].
 //!
-//! A prefix is remembered in blocks of [`BLOCK_TOKENS`], per model. At least the last token of a prompt
-//! is never cached, as with real providers.
+//! Prefixes are cached per model, in blocks of [`BLOCK_TOKENS`]. As with real providers, the last token of a prompt is
+//! never cached.
 
 use std::collections::{HashSet, VecDeque};
 
 use super::text::{fingerprint, mix};
 
-/// For a message's role and borders.
+/// The overhead of a message's role and delimiters.
 pub(crate) const MESSAGE_TOKENS: u64 = 4;
-/// For the beginning of the answer.
+/// The overhead of starting the response.
 pub(crate) const PRIMING_TOKENS: u64 = 3;
-/// For an image or a file of any size.
+/// The cost of an image or file of any size.
 pub(crate) const IMAGE_TOKENS: u64 = 85;
-/// The cache's grain.
+/// The granularity of the cache.
 pub(crate) const BLOCK_TOKENS: u64 = 16;
-/// Blocks remembered: a million tokens.
+/// The cache's capacity: about one million tokens.
 const REMEMBERED_BLOCKS: usize = 1 << 16;
 
-/// Tokens of a text.
+/// Counts the tokens of a text.
 pub(crate) fn count(text: &str) -> u64 {
     let mut tokens = 0;
     each(text, |_| tokens += 1);
     tokens
 }
 
-/// The text cut into its tokens, white space with the token after it; what trails stays with the last.
+/// Splits a text into tokens. Whitespace goes with the following token, and trailing whitespace with the last one.
 pub(crate) fn pieces(text: &str) -> Vec<String> {
     let mut ends = Vec::new();
     each(text, |range| ends.push(range.end));
@@ -41,13 +40,13 @@ pub(crate) fn pieces(text: &str) -> Vec<String> {
     ends.into_iter().map(|end| text[std::mem::replace(&mut start, end)..end].to_owned()).collect()
 }
 
-/// A prompt as it is read: how long, and the fingerprint of each of its blocks with all before it.
+/// A prompt's token count, and the rolling hash of its prefix at the end of each block.
 #[derive(Clone, Debug)]
 pub(crate) struct Prompt {
     tokens: u64,
     rolling: u64,
     blocks: Vec<u64>,
-    /// Tokens up to the last mark (Anthropic's `cache_control`).
+    /// The token count at the last cache breakpoint (Anthropic's `cache_control`).
     marked: Option<u64>,
 }
 
@@ -68,7 +67,7 @@ impl Prompt {
         }
     }
 
-    /// An image: a fixed cost, but another image is another prefix.
+    /// Adds an image. The cost is fixed, but different images give different prefixes.
     pub(crate) fn image(&mut self, source: &str) {
         self.token(fingerprint(source.as_bytes()));
         self.fixed(IMAGE_TOKENS - 1);
@@ -96,14 +95,14 @@ impl Prompt {
     }
 }
 
-/// What a prompt found in the cache and what it left there, in tokens.
+/// The tokens that a prompt read from and wrote to the cache.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Cached {
     pub(crate) read: u64,
     pub(crate) written: u64,
 }
 
-/// Prefixes seen; the oldest are forgotten.
+/// The hashes of prompt prefixes, evicted oldest first.
 #[derive(Debug, Default)]
 pub(crate) struct PrefixCache {
     known: HashSet<u64>,
@@ -111,12 +110,12 @@ pub(crate) struct PrefixCache {
 }
 
 impl PrefixCache {
-    /// Looks the prompt up as far as it may be cached, and remembers it.
+    /// Looks up and stores the cacheable prefix of the prompt.
     pub(crate) fn visit(&mut self, prompt: &Prompt) -> Cached {
         self.visit_up_to(prompt, prompt.tokens.saturating_sub(1))
     }
 
-    /// As [`Self::visit`], but only up to the prompt's last mark; nothing without one.
+    /// Like `lookup_and_store`, but only up to the last breakpoint. A prompt without a breakpoint is not cached.
     pub(crate) fn visit_marked(&mut self, prompt: &Prompt) -> Cached {
         match prompt.marked {
             None => Cached::default(),
@@ -146,7 +145,7 @@ impl PrefixCache {
     }
 }
 
-/// Calls for each token with its bytes, without the white space before it.
+/// Calls `call` with the byte range of each token, excluding leading whitespace.
 fn each(text: &str, mut call: impl FnMut(std::ops::Range<usize>)) {
     let mut word = None;
     for (at, c) in text.char_indices() {

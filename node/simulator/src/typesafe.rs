@@ -1,4 +1,4 @@
-//! `POST /v1/systemone`, as TypeSafe has it: each question gets the first of its answers.
+//! TypeSafe's `POST /v1/systemone`. Each question gets a fixed answer or its first choice.
 
 use bytes::Bytes;
 use serde_json::{Map, Value, json};

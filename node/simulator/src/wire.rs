@@ -1,5 +1,5 @@
-//! A TCP connection that can be told to end with a reset: hyper owns the socket while it serves, so the
-//! order travels by a flag.
+//! A TCP connection that can be closed with a reset. Hyper owns the socket while it serves, so a shared flag requests
+//! the reset.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -11,12 +11,12 @@ use hyper::rt::{Read, ReadBufCursor, Write};
 use hyper_util::rt::TokioIo;
 use tokio::net::TcpStream;
 
-/// How a connection is to end.
+/// A shared flag that requests a TCP reset.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Fate(Arc<AtomicBool>);
 
 impl Fate {
-    /// From now on every read and write fails, and closing sends a reset.
+    /// Makes all further reads and writes fail, and makes closing the socket send a reset.
     pub(crate) fn reset(&self) {
         self.0.store(true, Ordering::Release);
     }
@@ -29,7 +29,7 @@ impl Fate {
     }
 }
 
-/// A server's end of a connection.
+/// The server side of a connection.
 pub(crate) struct Wire {
     stream: TokioIo<TcpStream>,
     fate: Fate,
@@ -45,7 +45,7 @@ impl Wire {
 impl Drop for Wire {
     fn drop(&mut self) {
         if self.fate.check().is_err() {
-            // Without it the client sees an early end instead of a reset; nothing to do about it here.
+            // If this fails, the client sees a normal close instead of a reset.
             let _ = self.stream.inner().set_zero_linger();
         }
     }

@@ -1,4 +1,4 @@
-//! What nodes say of themselves: metrics, and what the ledger has.
+//! Reads metrics from the nodes' admin API.
 
 use std::net::SocketAddr;
 
@@ -6,18 +6,18 @@ use super::nodes::Nodes;
 use crate::load::succeeded;
 use crate::wire::Wire;
 
-/// Counted until now, over all nodes.
+/// Cumulative metrics of the whole cluster.
 pub(crate) struct Counted {
-    /// Entries of the log.
+    /// The number of Raft log entries.
     pub(crate) entries: f64,
     pub(crate) waits: Waits,
 }
 
-/// How long admission took: how many took at most so many seconds.
+/// A cumulative histogram of admission latency: pairs of an upper bound in seconds and a count.
 pub(crate) struct Waits(Vec<(f64, f64)>);
 
 impl Counted {
-    /// Requests that were admitted.
+    /// The number of admitted requests.
     pub(crate) fn admitted(&self) -> f64 {
         self.waits.0.last().map_or(0.0, |(_, count)| *count)
     }
@@ -31,7 +31,7 @@ impl Waits {
         Self(self.0.iter().map(|(bound, count)| (*bound, count - then(*bound))).collect())
     }
 
-    /// The bound in seconds that so many per cent are within.
+    /// Returns the upper bound, in seconds, of the bucket that contains the percentile.
     pub(crate) fn percentile(&self, percent: f64) -> f64 {
         let all = self.0.last().map_or(0.0, |(_, count)| *count);
         let found = self.0.iter().find(|(_, count)| *count >= all * percent / 100.0);
@@ -39,7 +39,7 @@ impl Waits {
     }
 }
 
-/// Reads all nodes.
+/// Reads and aggregates the metrics of all nodes.
 pub(crate) async fn read(nodes: &Nodes) -> Result<Counted, String> {
     let (mut entries, mut waits): (f64, Vec<(f64, f64)>) = (0.0, Vec::new());
     for admin in &nodes.admins {
@@ -59,13 +59,13 @@ pub(crate) async fn read(nodes: &Nodes) -> Result<Counted, String> {
     Ok(Counted { entries, waits: Waits(waits) })
 }
 
-/// One metric without labels.
+/// Reads a metric that has no labels.
 pub(crate) async fn metric(admin: SocketAddr, name: &str) -> Result<f64, String> {
     let text = get(admin, "/metrics").await?;
     number(&text, &format!("{name} ")).ok_or_else(|| format!("no {name}"))
 }
 
-/// What a path answers.
+/// Sends a GET request and returns the response body.
 pub(crate) async fn get(address: SocketAddr, path: &str) -> Result<String, String> {
     let mut wire = Wire::connect(address).await?;
     wire.send(format!("GET {path} HTTP/1.1\r\nhost: {address}\r\n\r\n").as_bytes()).await?;
@@ -86,5 +86,5 @@ fn number(text: &str, start: &str) -> Option<f64> {
 }
 
 fn parsed(text: &str) -> Result<f64, String> {
-    text.trim().parse().map_err(|error| format!("expected a number, `{text}` came: {error}"))
+    text.trim().parse().map_err(|error| format!("expected a number, got `{text}`: {error}"))
 }

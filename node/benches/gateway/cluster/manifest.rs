@@ -1,4 +1,4 @@
-//! What the three nodes serve, and what is asked of them.
+//! The manifests and requests of the cluster benchmark.
 
 use std::fmt::Write as _;
 use std::net::SocketAddr;
@@ -9,26 +9,22 @@ use crate::chat::{self, Model};
 use crate::gateway;
 use crate::targets::Starter;
 
-/// Who calls.
+/// The number of simulated users.
 pub(crate) const USERS: usize = 10_000;
 const TEAMS: usize = 20;
-/// Requests in the order that all connections share.
+/// The length of the request sequence that all connections share.
 const ORDER: usize = 1 << 16;
 
-/// Routes alone.
+/// Routes only.
 pub(crate) fn routes(starter: &Starter) -> String {
     gateway::manifest(starter.upstream)
 }
 
-/// Routes, and a consumer for each user.
+/// Routes and one consumer per user.
 pub(crate) fn users(starter: &Starter) -> String {
     let mut text = routes(starter);
     for user in 0..USERS {
-        let hash = digest(&SHA256, key(user).as_bytes());
-        let hash: String = hash.as_ref().iter().fold(String::new(), |mut hex, byte| {
-            write!(hex, "{byte:02x}").expect("writing to a string cannot fail");
-            hex
-        });
+        let hash = hex::encode(digest(&SHA256, key(user).as_bytes()));
         let team = user % TEAMS;
         write!(
             text,
@@ -40,7 +36,7 @@ pub(crate) fn users(starter: &Starter) -> String {
     text
 }
 
-/// The same, and four budgets that cover every request and are never scarce.
+/// Routes, consumers, and four budgets that match every request and are never exhausted.
 pub(crate) fn budgets(starter: &Starter) -> String {
     let mut text = users(starter);
     for (name, per, limit) in [
@@ -65,15 +61,15 @@ fn key(user: usize) -> String {
     format!("sk-bench-{user}")
 }
 
-/// A request of 1 KB by a user.
+/// A 1 KB request with the user's API key.
 pub(crate) fn request(address: SocketAddr, user: usize) -> Vec<u8> {
-    let text = String::from_utf8(chat::request(address, Model::Small, 1)).expect("it is text");
+    let text = String::from_utf8(chat::request(address, Model::Small, 1)).expect("the request is UTF-8");
     text.replacen("bench-client-key", &key(user), 1).into_bytes()
 }
 
-/// Users by Zipf's law: the n-th calls 1/n times as often as the first.
+/// A sequence of users that follows Zipf's law: the n-th user appears 1/n times as often as the first.
 pub(crate) fn order() -> Vec<usize> {
-    #[expect(clippy::cast_precision_loss, reason = "a few thousand")]
+    #[expect(clippy::cast_precision_loss, reason = "ranks are at most 10,000")]
     let weights: Vec<f64> = (1..=USERS).map(|rank| 1.0 / rank as f64).collect();
     let sum: f64 = weights.iter().sum();
     let mut bounds = Vec::with_capacity(USERS);
@@ -82,7 +78,7 @@ pub(crate) fn order() -> Vec<usize> {
         upto += weight / sum;
         bounds.push(upto);
     }
-    // Numbers that fill 0 to 1 evenly, in an order without a pattern that users could share.
+    // The golden ratio sequence covers 0 to 1 evenly and has no period.
     let step = 0.618_033_988_749_894_9;
     let mut point = 0.0_f64;
     (0..ORDER)

@@ -1,4 +1,4 @@
-//! Three nodes on this machine: what budgets cost when they are on.
+//! Measures the overhead of budgets on a local three-node cluster.
 
 mod admin;
 mod manifest;
@@ -17,17 +17,17 @@ use crate::targets::Starter;
 use crate::wire::Wire;
 use nodes::Nodes;
 
-/// Connections of the load.
+/// The number of client connections.
 const CONNECTIONS: usize = 48;
-/// Connections to each node on which every user calls for the first time.
+/// Connections per node for sending each user's first request.
 const FIRST_CALLS: usize = 16;
-/// Leases are as large as they get after so long.
+/// The time that leases need to reach their full size.
 const GROWTH: Duration = Duration::from_secs(3);
 
-/// A steady load is so small a part of what the nodes can do: full, they tell how long a thread waits for a CPU.
+/// The steady load is the maximum throughput divided by this. At full load, latency mostly measures waiting for a CPU.
 const STEADY: u32 = 3;
 
-/// What one round says of one cluster.
+/// The results of one round on one cluster.
 struct Figures {
     per_second: f64,
     cpu_us: f64,
@@ -35,9 +35,9 @@ struct Figures {
     admission: admin::Waits,
 }
 
-/// Prints the cost of budgets.
+/// Measures clusters with and without budgets, and prints the results.
 pub(crate) async fn compare(options: &Options, starter: &Starter) -> Result<(), String> {
-    eprintln!("… three nodes for anybody, for users, and for users with budgets"); // Progress, kept out of the report.
+    eprintln!("… three nodes: anonymous, with API keys, and with API keys and budgets"); // Progress, kept out of the report.
     let open = Nodes::start("open", &manifest::routes(starter), starter).await?;
     let keyed = Nodes::start("keyed", &manifest::users(starter), starter).await?;
     let with = Nodes::start("with", &manifest::budgets(starter), starter).await?;
@@ -52,7 +52,7 @@ pub(crate) async fn compare(options: &Options, starter: &Starter) -> Result<(), 
             [(&open, &anybody, vec![0]), (&keyed, &users, order.clone()), (&with, &users, order.clone())];
         for ((nodes, requests, order), row) in plans.into_iter().zip(&mut rows) {
             let mut plan = plan(nodes, requests.clone(), order);
-            // The first round is for leases to grow.
+            // The first round only lets leases grow.
             plan.window = if round == 0 { GROWTH } else { options.times.cluster };
             let figures = measure(nodes, plan).await?;
             if round > 0 {
@@ -71,7 +71,8 @@ pub(crate) async fn compare(options: &Options, starter: &Starter) -> Result<(), 
     Ok(())
 }
 
-/// Every user calls every node once, so that what follows is steady load. Prints what that costs: a lease each.
+/// Sends one request per user to each node, so that later measurements are in a steady state. Prints the cost of these
+/// requests, each of which needs a new lease.
 async fn first_calls(nodes: &Nodes, requests: &[Vec<u8>]) -> Result<(), String> {
     let before = admin::read(nodes).await?;
     let begin = Instant::now();
@@ -84,9 +85,9 @@ async fn first_calls(nodes: &Nodes, requests: &[Vec<u8>]) -> Result<(), String> 
                 let mut wire = Wire::connect(address).await?;
                 for request in requests.iter().skip(first).step_by(FIRST_CALLS) {
                     wire.send(request).await?;
-                    let head = wire.head().await?.ok_or("no answer to a first call")?;
+                    let head = wire.head().await?.ok_or("no response to a user's first request")?;
                     if head.status != 200 {
-                        return Err(format!("status {} for a first call", head.status));
+                        return Err(format!("status {} for a user's first request", head.status));
                     }
                     let mut body = head.body;
                     while wire.piece(&mut body).await?.is_some() {}
@@ -99,7 +100,7 @@ async fn first_calls(nodes: &Nodes, requests: &[Vec<u8>]) -> Result<(), String> 
     let after = admin::read(nodes).await?;
     let calls = after.admitted() - before.admitted();
     println!(
-        "\nfirst calls of {} users on each of three nodes: {:.0} a second, {:.4} entries each",
+        "\nfirst requests of {} users on each of three nodes: {:.0} per second, {:.4} log entries each",
         requests.len(),
         calls / begin.elapsed().as_secs_f64(),
         (after.entries - before.entries) / calls
@@ -126,7 +127,7 @@ async fn measure(nodes: &Nodes, plan: Plan) -> Result<Figures, String> {
     let outcome: Outcome = load::run(plan, &nodes.pids()).await?;
     let after = admin::read(nodes).await?;
     let requests = count(outcome.finished);
-    // The window is shorter than what lies between the two looks: only shares are taken of what was counted there.
+    // The two metric reads span more than the window, so only ratios of their counts are used.
     let (admitted, entries) = (after.admitted() - before.admitted(), after.entries - before.entries);
     Ok(Figures {
         per_second: requests / outcome.window.as_secs_f64(),
@@ -138,8 +139,8 @@ async fn measure(nodes: &Nodes, plan: Plan) -> Result<Figures, String> {
 
 fn print(rows: &[Vec<Figures>; 4]) {
     println!(
-        "\nthree nodes, 1 KB requests, {CONNECTIONS} connections; users: {} of them, each with a key and a row of the ledger; \
-         budgets: four that cover every request; steady: budgets, and a third of that load",
+        "\nthree nodes, 1 KB requests, {CONNECTIONS} connections; users: {} users, each with an API key and a ledger row; \
+         budgets: four budgets that match every request; steady: budgets at a third of that load",
         manifest::USERS
     );
     println!(
@@ -149,7 +150,7 @@ fn print(rows: &[Vec<Figures>; 4]) {
     let middle = |row: &[Figures], figure: fn(&Figures) -> f64| {
         median(row.iter().map(figure).collect()).unwrap_or(0.0)
     };
-    for (name, row) in ["anybody", "users", "budgets", "steady"].iter().zip(rows) {
+    for (name, row) in ["anonymous", "users", "budgets", "steady"].iter().zip(rows) {
         println!(
             "  {name:<9} {:>9.0} {:>9.1} {:>14.4} {:>16} {:>16}",
             middle(row, |one| one.per_second),
@@ -163,22 +164,22 @@ fn print(rows: &[Vec<Figures>; 4]) {
         let each = rows[2].iter().zip(&rows[of]).map(|(with, without)| figure(with) / figure(without));
         median(each.collect()).unwrap_or(0.0)
     };
-    for (name, of) in [("users", 1), ("anybody", 0)] {
+    for (name, of) in [("users", 1), ("anonymous", 0)] {
         println!(
-            "  budgets / {name}: {:.2} times the requests a second, {:.2} times the CPU a request",
+            "  budgets / {name}: {:.2} times the requests per second, {:.2} times the CPU per request",
             ratio(of, |one| one.per_second),
             ratio(of, |one| one.cpu_us)
         );
     }
     println!(
-        "  goals: requests a second at least 0.85 of the same load without budgets; CPU at most 1.4 of a request of anybody"
+        "  goals: at least 0.85x the requests per second without budgets; at most 1.4x the CPU of an anonymous request"
     );
     println!(
-        "  goals: entries a request under 0.02; at steady load, admission p50 under 20 us, p99 under 1,000 us"
+        "  goals: under 0.02 log entries per request; at steady load, admission p50 under 20 us, p99 under 1,000 us"
     );
 }
 
-/// Percentiles are known to the bucket.
+/// Formats a percentile as the upper bound of its histogram bucket.
 fn at_most(seconds: f64) -> String {
     if seconds.is_finite() { format!("<= {:.0}", seconds * 1e6) } else { "more".to_owned() }
 }

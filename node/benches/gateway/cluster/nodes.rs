@@ -1,4 +1,4 @@
-//! Nodes of one cluster, as operators start them.
+//! Starts a three-node cluster with the commands that an operator would use.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -11,22 +11,22 @@ use super::admin;
 use crate::process::{Process, free_address};
 use crate::targets::{Starter, threads};
 
-/// Until all three vote and are ready.
+/// The time allowed for all three nodes to become ready voters.
 const PATIENCE: Duration = Duration::from_mins(1);
 
-/// Waits for what the first node writes once it has founded the cluster.
+/// Waits for the join token, which the first node writes after it bootstraps the cluster.
 async fn there(token: &Path) -> Result<(), String> {
     let start = Instant::now();
     while !token.exists() {
         if start.elapsed() > PATIENCE {
-            return Err(format!("no {} within {PATIENCE:?}", token.display()));
+            return Err(format!("{} was not created within {PATIENCE:?}", token.display()));
         }
         sleep(Duration::from_millis(20)).await;
     }
     Ok(())
 }
 
-/// Three that run.
+/// Three running nodes.
 pub(crate) struct Nodes {
     pub(crate) clients: Vec<SocketAddr>,
     pub(crate) admins: Vec<SocketAddr>,
@@ -35,7 +35,7 @@ pub(crate) struct Nodes {
 
 impl Nodes {
     pub(crate) async fn start(name: &str, manifest: &str, starter: &Starter) -> Result<Self, String> {
-        let binary = starter.gateway.as_deref().ok_or("no tollgate")?;
+        let binary = starter.gateway.as_deref().ok_or("the tollgate binary was not found")?;
         let folder = starter.folder.join(name);
         let file = folder.join("manifest.yaml");
         std::fs::create_dir_all(&folder)
@@ -91,12 +91,12 @@ impl Nodes {
                 settled += usize::from(voters >= 3.0 && config >= 1.0 && ready);
             }
             if settled == self.admins.len() {
-                sleep(Duration::from_secs(2)).await; // Budgets are told to the ledger by and by.
+                sleep(Duration::from_secs(2)).await; // Budgets reach the ledger asynchronously.
                 return Ok(());
             }
             if start.elapsed() > PATIENCE {
                 let words: Vec<String> = self.processes.iter().map(Process::last_words).collect();
-                return Err(format!("not three voters within {PATIENCE:?}; {}", words.join("\n")));
+                return Err(format!("fewer than three voters are ready after {PATIENCE:?}; {}", words.join("\n")));
             }
             sleep(Duration::from_millis(100)).await;
         }

@@ -1,5 +1,4 @@
-//! The events of a streamed message: usage at the start, blocks with their deltas, cumulative usage at
-//! the end.
+//! The events of a streamed message: initial usage, content blocks with their deltas, then cumulative usage.
 
 use serde_json::{Value, json};
 

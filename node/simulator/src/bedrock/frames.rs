@@ -1,5 +1,5 @@
-//! Amazon's event stream encoding (`application/vnd.amazon.eventstream`): a prelude of two lengths, headers, a payload, and a
-//! checksum of each half.
+//! Amazon's event stream encoding (`application/vnd.amazon.eventstream`). A frame is a prelude of two lengths, a CRC of
+//! the prelude, headers, a payload, and a CRC of the whole frame.
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -10,7 +10,7 @@ use crate::answer::Usage;
 use crate::reply::{Events, Frame, Weight};
 
 pub(super) const CONTENT_TYPE: &str = "application/vnd.amazon.eventstream";
-/// The type of a header that is a text.
+/// The header value type for a string.
 const TEXT: u8 = 7;
 
 /// Collects a stream's frames.
@@ -37,7 +37,7 @@ impl Frames {
     }
 }
 
-/// Anthropic's events in Bedrock's chunks.
+/// Wraps Anthropic's SSE events in Bedrock `chunk` events.
 pub(super) fn invoked(events: &Events, usage: &Usage) -> Events {
     let mut frames = Frames::default();
     for Frame { bytes, weight } in &*events.frames {
@@ -62,15 +62,15 @@ fn event(kind: &str, payload: &Value) -> Bytes {
 fn frame(headers: &[(&str, &str)], payload: &[u8]) -> Bytes {
     let mut block = Vec::new();
     for (name, value) in headers {
-        block.push(u8::try_from(name.len()).expect("names are ours and short"));
+        block.push(u8::try_from(name.len()).expect("header names are short constants"));
         block.extend_from_slice(name.as_bytes());
         block.push(TEXT);
         block
-            .extend_from_slice(&u16::try_from(value.len()).expect("values are ours and short").to_be_bytes());
+            .extend_from_slice(&u16::try_from(value.len()).expect("header values are short constants").to_be_bytes());
         block.extend_from_slice(value.as_bytes());
     }
     let number =
-        |number: usize| u32::try_from(number).expect("an answer has not as many bytes").to_be_bytes();
+        |number: usize| u32::try_from(number).expect("a frame is smaller than 4 GiB").to_be_bytes();
     let mut frame = Vec::new();
     frame.extend_from_slice(&number(12 + block.len() + payload.len() + 4));
     frame.extend_from_slice(&number(block.len()));
@@ -81,7 +81,7 @@ fn frame(headers: &[(&str, &str)], payload: &[u8]) -> Bytes {
     frame.into()
 }
 
-/// Puts the checksum of all before behind it.
+/// Appends the CRC-32 of the bytes written so far.
 fn seal(frame: &mut Vec<u8>) {
     let checksum = crc32fast::hash(frame);
     frame.extend_from_slice(&checksum.to_be_bytes());

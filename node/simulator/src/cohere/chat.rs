@@ -1,4 +1,4 @@
-//! `POST /v2/chat`, as Cohere has it. Thinking that leads to calls is a plan; other thinking is content.
+//! Cohere's `POST /v2/chat`. Reasoning is returned as `tool_plan` if tool calls follow, and as content otherwise.
 
 use bytes::Bytes;
 use serde_json::{Value, json};
@@ -10,9 +10,9 @@ use super::super::reply::{Asked, Events, Form, Frames, Reply, Weight, chunks, ev
 use super::super::tokens::{MESSAGE_TOKENS, PRIMING_TOKENS};
 use super::super::{content, openai};
 
-/// What Cohere writes around a prompt: the model reads it, and nobody pays for it.
+/// Tokens that Cohere's template adds to a prompt. They are reported but not billed.
 const OWN_TOKENS: u64 = 200;
-/// Tokens that the simulator thinks when it is asked to, if the budget allows.
+/// Reasoning tokens generated when thinking is enabled, unless the thinking budget is lower.
 const THINKING_TOKENS: u64 = 16;
 
 pub(crate) fn reply(asked: &Asked<'_>) -> Result<Reply, ApiError> {
@@ -156,7 +156,7 @@ fn events(asked: &Asked<'_>, answer: &Answer, usage: &Usage) -> Events {
     frames.finish(event("message-end", &json!({"type": "message-end", "delta": delta}).to_string()))
 }
 
-/// A content of one kind, in a member of the same name.
+/// Streams one content block. `kind` is both its type and the name of the field that holds its text.
 fn block(
     frames: &mut Frames,
     (kind, index): (&str, usize),

@@ -1,4 +1,4 @@
-//! `POST /v1/audio/…`: speech that lasts as long as its text, and transcripts that make it up again.
+//! `POST /v1/audio/…`: speech with a duration proportional to the input text, and generated transcripts.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -12,11 +12,11 @@ use super::super::reply::{Asked, Form, Frames, Reply, Weight, chunks};
 use super::super::sound::Format;
 use super::super::tokens;
 
-/// Of sound, for a token of text.
+/// Audio output tokens per text input token.
 const SPOKEN_TOKENS: u64 = 5;
-/// As the real one.
+/// OpenAI's limit.
 const MOST_TEXT_CHARS: usize = 4096;
-/// A token of heard sound.
+/// The duration of one audio input token.
 const HEARD_MS: u64 = 100;
 
 pub(crate) fn speech(asked: &Asked<'_>) -> Result<Reply, ApiError> {
@@ -73,7 +73,7 @@ pub(crate) fn translation(asked: &Asked<'_>) -> Result<Reply, ApiError> {
     Heard::new(asked)?.whole(asked)
 }
 
-/// What was heard in a recording.
+/// The generated transcript of a recording.
 struct Heard {
     words: Vec<String>,
     length_ms: u64,
@@ -98,7 +98,7 @@ impl Heard {
         Ok(Self { words: words.collect(), length_ms, usage, model: asked.model.to_owned() })
     }
 
-    /// Whisper is billed by time, and not streamed.
+    /// Whisper is billed by duration and does not support streaming.
     fn is_timed(&self) -> bool {
         self.model.starts_with("whisper")
     }

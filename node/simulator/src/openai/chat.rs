@@ -1,6 +1,6 @@
 //! `POST /v1/chat/completions`.
 //!
-//! Reasoning tokens are billed and counted but not shown, as OpenAI's models do.
+//! As with OpenAI's models, reasoning tokens are counted and billed, but their text is not returned.
 
 use bytes::Bytes;
 use serde_json::{Value, json};
@@ -51,7 +51,7 @@ fn read_message(ask: &mut Ask, message: &Value) -> Result<(), ApiError> {
         ask.prompt.text(call["function"]["name"].as_str().unwrap_or_default());
         ask.prompt.text(call["function"]["arguments"].as_str().unwrap_or_default());
     }
-    // A client may add a word of its own to what a tool said.
+    // A client may add its own message after a tool result.
     ask.after_tool = role == "tool" || (ask.after_tool && role != "assistant");
     if role == "user" {
         ask.question = content.text;
@@ -74,7 +74,7 @@ fn whole(asked: &Asked<'_>, answers: &[Answer], usage: &Usage) -> Form {
     Form::Whole(Bytes::from(body.to_string()))
 }
 
-/// Whoever asks for a tier of service gets it.
+/// The requested service tier is always granted.
 fn tier(body: &Value) -> &str {
     body["service_tier"].as_str().filter(|tier| *tier != "auto").unwrap_or("default")
 }
@@ -103,7 +103,7 @@ fn choice_json((index, answer): (usize, &Answer)) -> Value {
     })
 }
 
-/// Writes the chunks of one stream; all but `choices` and `usage` are alike.
+/// Writes the chunks of one stream. The chunks differ only in `choices` and `usage`.
 struct Chunks {
     frames: Frames,
     head: String,

@@ -1,4 +1,4 @@
-//! `POST /v1/completions`, the protocol before chat.
+//! The legacy `POST /v1/completions` endpoint.
 
 use bytes::Bytes;
 use serde_json::{Value, json};
@@ -9,7 +9,7 @@ use super::super::error::ApiError;
 use super::super::reply::{Asked, Form, Frames, Reply, Weight, chunks, quoted};
 use super::super::text::mix;
 
-/// As OpenAI's bound on prompts.
+/// The same as OpenAI's limit on the number of prompts.
 const MOST_ANSWERS: u64 = 2048;
 
 pub(crate) fn reply(asked: &Asked<'_>) -> Result<Reply, ApiError> {
@@ -46,7 +46,7 @@ pub(crate) fn reply(asked: &Asked<'_>) -> Result<Reply, ApiError> {
 
 enum Prompted<'a> {
     Text(&'a str),
-    /// Already tokens: only their number matters.
+    /// A prompt given as token ids. Only their count is used.
     Tokens(u64),
 }
 

@@ -1,4 +1,4 @@
-//! `POST /v1/responses/input_tokens` and vLLM's `POST /tokenize`: counting, which costs nothing.
+//! Token counting: `POST /v1/responses/input_tokens` and vLLM's `POST /tokenize`. Neither records usage.
 
 use bytes::Bytes;
 use serde_json::{Value, json};
@@ -15,7 +15,7 @@ pub(crate) fn input_tokens(asked: &Asked<'_>) -> Result<Reply, ApiError> {
     Ok(counted(&json!({"object": "response.input_tokens", "input_tokens": count})))
 }
 
-/// A text, or the messages of a chat.
+/// Tokenizes a text prompt or a list of chat messages.
 pub(crate) fn tokenize(asked: &Asked<'_>) -> Result<Reply, ApiError> {
     let mut prompt = Prompt::new(asked.model);
     match (asked.body["prompt"].as_str(), asked.body["messages"].as_array()) {

@@ -1,4 +1,4 @@
-//! `POST /v1/embeddings`: unit vectors that follow from the input, the model and the seed.
+//! `POST /v1/embeddings`: unit vectors that are determined by the input, the model and the seed.
 
 use bytes::Bytes;
 use serde_json::{Value, json};
@@ -10,10 +10,10 @@ use super::super::reply::{Asked, Form, Reply};
 use super::super::text::{Dice, fingerprint, mix};
 use super::super::tokens;
 
-/// As OpenAI's small model.
+/// The vector size of OpenAI's small embedding model.
 const DIMENSIONS: u64 = 1536;
 const MOST_DIMENSIONS: u64 = 8192;
-/// As OpenAI's.
+/// OpenAI's limit.
 const MOST_INPUTS: usize = 2048;
 
 pub(crate) fn reply(asked: &Asked<'_>) -> Result<Reply, ApiError> {
@@ -50,7 +50,7 @@ pub(crate) fn reply(asked: &Asked<'_>) -> Result<Reply, ApiError> {
     Ok(Reply { usage, form })
 }
 
-/// The vector of one input, which every API gives for it.
+/// Returns the vector for one input. All embedding APIs return the same vector.
 pub(crate) fn vector(asked: &Asked<'_>, input: &Value, dimensions: u64) -> Vec<f32> {
     unit_vector(seed(asked, fingerprint(input.to_string().as_bytes())), dimensions.min(MOST_DIMENSIONS))
 }
@@ -95,7 +95,7 @@ fn unit_vector(seed: u64, dimensions: u64) -> Vec<f32> {
     let mut vector: Vec<f32> = (0..dimensions)
         .map(|_| {
             let [low, high, ..] = dice.roll().to_le_bytes();
-            // Never 0: a vector of zeros has no direction.
+            // Never 0, because a zero vector cannot be normalized.
             f32::from(i16::from_le_bytes([low | 1, high]))
         })
         .collect();

@@ -1,4 +1,4 @@
-//! `POST /v1/images/…`: the same small image, as often as it is asked for.
+//! `POST /v1/images/…`: returns `n` copies of the same small image.
 
 use bytes::Bytes;
 use serde_json::{Value, json};
@@ -11,7 +11,7 @@ use super::super::tokens::{IMAGE_TOKENS, Prompt};
 /// A PNG of one white pixel.
 const PIXEL: &str =
     "iVBORw0KGgoAAAANSUhEUgAAAAEAAAABCAAAAAA6fptVAAAACklEQVR4nGP4DwABAQEA2cJdGgAAAABJRU5ErkJggg==";
-/// What a square image of low quality counts at OpenAI.
+/// OpenAI's token count for a square, low-quality image.
 const MADE_TOKENS: u64 = 272;
 const MOST_IMAGES: u64 = 10;
 
@@ -31,7 +31,7 @@ fn prompt<'a>(asked: &Asked<'a>) -> Result<&'a str, ApiError> {
     asked.body["prompt"].as_str().ok_or_else(|| ApiError::field("prompt", "a text"))
 }
 
-/// One image, or a list; in JSON by reference.
+/// Returns the input images: one or a list, uploaded as files or referenced by URL in a JSON body.
 fn shown<'a>(asked: &Asked<'a>) -> Result<Vec<&'a Value>, ApiError> {
     let one_or_more =
         [&asked.body["image"], &asked.body["images"]].into_iter().find(|images| !images.is_null());
@@ -48,7 +48,7 @@ fn shown<'a>(asked: &Asked<'a>) -> Result<Vec<&'a Value>, ApiError> {
 }
 
 fn reply(asked: &Asked<'_>, kind: &str, (prompt, shown): (&str, &[&Value])) -> Result<Reply, ApiError> {
-    // Fields of forms are texts.
+    // Multipart form fields are strings.
     let count = asked.body["n"].as_str().map_or_else(
         || super::read_choices(asked.body),
         |n| n.parse().map_err(|_| ApiError::field("n", "a whole number")),
@@ -80,7 +80,7 @@ fn reply(asked: &Asked<'_>, kind: &str, (prompt, shown): (&str, &[&Value])) -> R
     Ok(Reply { usage, form: Form::Whole(Bytes::from(whole.to_string())) })
 }
 
-/// Each image with the part of the usage that is its own; the first has the request's.
+/// Streams each image with its own output usage. The first image also carries the input usage.
 fn events(asked: &Asked<'_>, kind: &str, (usage, count): (&Usage, u64)) -> Form {
     let image = |step: &str| {
         json!({

@@ -1,4 +1,4 @@
-//! OpenAI's endpoints, and what they share: tools, formats, usage.
+//! OpenAI's endpoints and their shared handling of tools, response formats and usage.
 
 pub(crate) mod audio;
 pub(crate) mod chat;
@@ -17,7 +17,7 @@ use super::error::ApiError;
 use super::reply::Asked;
 use super::tokens::Prompt;
 
-/// The stream's error event, where the protocol has no name for it.
+/// The error event for streams whose protocol has no named error event.
 pub(crate) fn stream_error() -> String {
     let error = json!({"error": {
         "message": "simulated failure in the stream",
@@ -38,7 +38,8 @@ pub(crate) fn model(name: &str, created_s: u64) -> Value {
     json!({"id": name, "object": "model", "created": created_s, "owned_by": "simulated"})
 }
 
-/// Reads `tools`. A function's fields are at `at` of its tool: `/function` in chat, at the top in responses.
+/// Reads `tools`. `at` is the JSON pointer to the function in a tool: `/function` for Chat Completions, empty for
+/// Responses.
 pub(super) fn read_functions(ask: &mut Ask, body: &Value, at: &str) -> Result<(), ApiError> {
     let tools = match &body["tools"] {
         Value::Null => return Ok(()),
@@ -57,7 +58,7 @@ pub(super) fn read_functions(ask: &mut Ask, body: &Value, at: &str) -> Result<()
     Ok(())
 }
 
-/// The same, `tool_choice` and `parallel_tool_calls`.
+/// Reads `tools`, `tool_choice` and `parallel_tool_calls`.
 fn read_tools(ask: &mut Ask, body: &Value, at: &str) -> Result<(), ApiError> {
     read_functions(ask, body, at)?;
     if body["tools"].is_null() {
@@ -91,7 +92,7 @@ fn read_tools(ask: &mut Ask, body: &Value, at: &str) -> Result<(), ApiError> {
     Ok(())
 }
 
-/// Each function with its namespace, which only responses have.
+/// Returns each function with its namespace. Only the Responses API has namespaces.
 fn functions(tools: &[Value]) -> impl Iterator<Item = (Option<&str>, &Value)> {
     let all = tools.iter().flat_map(|tool| {
         let (namespace, inside) = match tool["tools"].as_array() {
@@ -103,12 +104,12 @@ fn functions(tools: &[Value]) -> impl Iterator<Item = (Option<&str>, &Value)> {
     all.filter(|(_, tool)| tool["type"] == "function")
 }
 
-/// What the model calls a function.
+/// The function name that the model sees.
 fn known_as(namespace: Option<&str>, name: &str) -> String {
     namespace.map_or_else(|| name.to_owned(), |namespace| format!("{namespace}__{name}"))
 }
 
-/// The namespace and the name there of what the model calls `known`. None: it is in no namespace.
+/// Splits a qualified name into namespace and name. Returns `None` if the function is not in a namespace.
 fn in_namespace<'a>(body: &'a Value, known: &str) -> Option<(&'a str, &'a str)> {
     functions(body["tools"].as_array()?).find_map(|(namespace, tool)| {
         let (namespace, name) = (namespace?, tool["name"].as_str()?);
@@ -116,7 +117,7 @@ fn in_namespace<'a>(body: &'a Value, known: &str) -> Option<(&'a str, &'a str)> 
     })
 }
 
-/// The schema of a `response_format` (chat) or `text.format` (responses); its schema is at `at`.
+/// Reads the schema of `response_format` (Chat Completions) or `text.format` (Responses), at the JSON pointer `at`.
 fn read_format(format: &Value, at: &str) -> Result<Option<Value>, ApiError> {
     match format["type"].as_str() {
         None | Some("text") => Ok(None),
@@ -129,9 +130,9 @@ fn read_format(format: &Value, at: &str) -> Result<Option<Value>, ApiError> {
     }
 }
 
-/// How many answers are asked for.
+/// Reads `n`, the number of choices to generate.
 fn read_choices(body: &Value) -> Result<u64, ApiError> {
-    /// As the real one.
+    /// OpenAI's limit.
     const MOST: u64 = 128;
     match super::ask::optional_count(body, "n")?.unwrap_or(1) {
         n if n <= MOST => Ok(n),
@@ -149,7 +150,7 @@ fn usage_of(asked: &Asked<'_>, prompt: &Prompt, answers: &[Answer]) -> Usage {
     }
 }
 
-/// Usage as chat and completions tell it.
+/// Usage in the format of the Chat Completions and Completions APIs.
 fn usage_json(usage: &Usage) -> Value {
     json!({
         "prompt_tokens": usage.input,
@@ -177,7 +178,7 @@ fn call_id(call: &Call) -> String {
     format!("call_{}", call.id)
 }
 
-/// True if `stream_options.include_usage` is.
+/// Returns whether `stream_options.include_usage` is true.
 fn asks_usage(body: &Value) -> bool {
     body["stream_options"]["include_usage"] == true
 }

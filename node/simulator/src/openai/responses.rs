@@ -1,4 +1,4 @@
-//! `POST /v1/responses`: the request, the objects, and the whole answer. Its stream is beside it.
+//! `POST /v1/responses`: request parsing and response objects. Streaming is in `responses_stream`.
 
 use bytes::Bytes;
 use serde_json::{Value, json};
@@ -23,7 +23,7 @@ pub(crate) fn reply(asked: &Asked<'_>) -> Result<Reply, ApiError> {
     Ok(Reply { usage, form })
 }
 
-/// The response object when all is said.
+/// The final response object.
 pub(super) fn response(asked: &Asked<'_>, answer: &Answer, usage: &Usage) -> Value {
     let mut response = begun(asked);
     let items = answer.parts.iter().enumerate();
@@ -42,7 +42,7 @@ pub(super) fn response(asked: &Asked<'_>, answer: &Answer, usage: &Usage) -> Val
     response
 }
 
-/// The response object when nothing is said yet.
+/// The response object before any output is generated.
 pub(super) fn begun(asked: &Asked<'_>) -> Value {
     let body = asked.body;
     let given = |name: &str, default: Value| match body.get(name) {
@@ -75,7 +75,7 @@ pub(super) fn begun(asked: &Asked<'_>) -> Value {
     })
 }
 
-/// An item of the output. Given without its text it is how an item begins.
+/// Builds a complete output item. A stream announces an item by sending it without its text.
 pub(super) fn item(asked: &Asked<'_>, index: usize, part: &Part, status: &str) -> Value {
     let id = |prefix: &str| format!("{}{index}", asked.stamp.id(prefix));
     match part {
@@ -164,7 +164,7 @@ fn read_item(ask: &mut Ask, item: &Value) -> Result<(), ApiError> {
             ask.after_tool = true;
             content::read(&mut ask.prompt, &item["output"])?;
         }
-        // Thought of earlier turns is not billed again.
+        // Reasoning from earlier turns is not billed again.
         Some("reasoning") => {}
         Some(_) => ask.prompt.text(&item.to_string()),
     }

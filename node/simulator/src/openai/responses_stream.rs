@@ -1,5 +1,5 @@
-//! The events of a streamed response: numbered, nested (response, item, part, delta), with the usage in
-//! the last one and no `[DONE]`.
+//! The events of a streamed response. Events are numbered and nested (response, item, part, delta). The last event
+//! carries the usage, and there is no `[DONE]`.
 
 use serde_json::{Value, json};
 
@@ -21,7 +21,7 @@ pub(super) fn events(asked: &Asked<'_>, answer: &Answer, usage: &Usage) -> Event
     };
     let last = json!({"response": response(asked, answer, usage)});
     out.push(end, last, Weight::Nothing);
-    // Where the error comes, and so its number, is for the script to say; clients don't check it.
+    // The script decides where the error is sent, so this sequence number may be wrong. Clients do not check it.
     let error = json!({
         "type": "error",
         "code": "server_error",

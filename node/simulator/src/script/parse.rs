@@ -1,6 +1,5 @@
-//! Reads the failure script's grammar (see the parent module) and says what is wrong with a bad one.
+//! Parses a failure script. The grammar is in the parent module.
 
-use std::fmt;
 use std::str::FromStr;
 
 use tollgate_runtime::clock::duration;
@@ -8,23 +7,16 @@ use tollgate_runtime::clock::duration;
 use super::super::options::MOST_TOKENS;
 use super::{Action, Break, Chance, How, Manner, Refusal, Script, Step};
 
-/// More chunks, tokens, or requests than any test needs.
+/// More chunks, tokens or requests than any test needs.
 const MOST: u64 = 1_000_000_000;
 
-/// A script that can't be played, and why.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// An invalid script item, and what was expected instead.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("bad failure script at {item:?}: expected {expected}")]
 pub(crate) struct BadScript {
     item: String,
     expected: &'static str,
 }
-
-impl fmt::Display for BadScript {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "bad failure script at {:?}: expected {}", self.item, self.expected)
-    }
-}
-
-impl std::error::Error for BadScript {}
 
 impl FromStr for Script {
     type Err = BadScript;
@@ -59,7 +51,7 @@ fn read(item: &str, script: &mut Script) -> Result<(), &'static str> {
     Ok(())
 }
 
-/// True if the item was a manner.
+/// Parses a response option. Returns false if the item is not one.
 fn read_manner(item: &str, manner: &mut Manner) -> Result<bool, &'static str> {
     match item.split_once('=') {
         None if item == "comments" => manner.comments = true,
