@@ -1,6 +1,11 @@
-//! The promises, tried: that the house stays tidy (`tests/tidy.rs`), what the quota core promises in every state of small
-//! worlds (`model`), and in large ones that run from a seed (`sim`), one promise a file (`properties`); and what real processes
-//! promise under faults (`real`).
+//! Correctness tests for Tollgate.
+//!
+//! - `model` checks the quota core in every reachable state of small clusters.
+//! - `sim` simulates larger clusters from a seed and checks the `properties`.
+//! - `raft_sim` runs the real Raft code on simulated time, disks and networks.
+//! - `real` injects faults into real processes.
+//! - `efficiency` measures the overhead of leases.
+//! - `tests/tidy.rs` enforces the source layout rules.
 
 pub mod efficiency;
 pub mod model;

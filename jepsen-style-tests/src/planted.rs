@@ -1,4 +1,5 @@
-//! Switches planted faults on. In a build without them, asking for one panics: the run would otherwise pass and prove nothing.
+//! Enables planted faults. Requesting one in a build without them panics, because the run would otherwise pass and
+//! prove nothing.
 
 use tollgate_cluster::engine::memory::MemoryDisk;
 use tollgate_ratelimit::fault::Fault;

@@ -1,13 +1,14 @@
-//! Leases use budgets up, and cost little: the smallest of the settings that the command `efficiency` prints.
+//! Checks that leases leave little of a budget unused and have low overhead, in scenarios like those of the
+//! `efficiency` command.
 
 use tollgate_jepsen::efficiency::{Design, Figures, Left, Regions, Setting};
 
 const SMALL: Setting = Setting { nodes: 3, users: 200, rate: 200, seed: 1, regions: None };
-/// Half a percent, in parts of a million.
+/// 0.5 %, in parts per million.
 const LITTLE: u64 = 5_000;
 
 #[test]
-fn leases_leave_little_unused_and_cost_little() {
+fn leases_leave_little_unused_and_have_low_overhead() {
     for seed in 1..=5 {
         uses_it_up(Setting { seed, ..SMALL });
     }
@@ -16,22 +17,22 @@ fn leases_leave_little_unused_and_cost_little() {
 fn uses_it_up(setting: Setting) {
     let Figures { steady, tail, organisation, users, .. } = setting.measure();
     let Left { at_first_refusal, at_first_final_refusal, in_the_end, .. } = organisation;
-    let at_first_refusal = at_first_refusal.expect("three times the limit is asked for");
-    assert!(at_first_refusal < LITTLE, "{setting:?}: spendable at the first refusal: {at_first_refusal} ppm");
-    assert_eq!(at_first_final_refusal.unwrap_or(0), 0, "{setting:?}: said to be spent, and was not");
+    let at_first_refusal = at_first_refusal.expect("the load is three times the limit");
+    assert!(at_first_refusal < LITTLE, "{setting:?}: unused at the first refusal: {at_first_refusal} ppm");
+    assert_eq!(at_first_final_refusal.unwrap_or(0), 0, "{setting:?}: reported exhausted too early");
     assert!(in_the_end < LITTLE, "{setting:?}: never used: {in_the_end} ppm");
 
-    assert!(users.len() > 3, "{setting:?}: some users reach their limit: {users:?}");
+    assert!(users.len() > 3, "{setting:?}: too few users reached their limit: {users:?}");
     for user in &users {
-        assert_eq!(user.at_first_final_refusal.unwrap_or(0), 0, "{setting:?}: said to be spent: {user:?}");
+        assert_eq!(user.at_first_final_refusal.unwrap_or(0), 0, "{setting:?}: exhausted early: {user:?}");
     }
 
-    assert!(steady.admitted > 2_000 && tail.refused > 1_000, "both phases are seen: {steady:?}");
+    assert!(steady.admitted > 2_000 && tail.refused > 1_000, "a phase is too short: {steady:?}");
     let items = steady.items;
-    assert!(items.all() < 3 * steady.admitted, "{} requests were let through: {items:?}", steady.admitted);
-    // Two for each time that a lease lasts, at least a quarter of a second, and a report a second.
+    assert!(items.all() < 3 * steady.admitted, "{} requests were admitted: {items:?}", steady.admitted);
+    // The bound per node: two items per lease, which lasts at least 250 ms, and one report per second.
     let hot = items.organisation * 1_000 / steady.length_ms;
-    assert!(hot < 9 * setting.nodes as u64, "items a second about the hottest bucket: {hot}");
+    assert!(hot < 9 * setting.nodes as u64, "items per second for the hottest bucket: {hot}");
 }
 
 #[test]
@@ -41,22 +42,22 @@ fn users_budgets_are_used_up_on_many_nodes() {
         let users = setting.measure().users;
         let at_first_refusal: u64 = users.iter().filter_map(|user| user.at_first_refusal).sum();
         let mean = at_first_refusal / users.len() as u64;
-        assert!(users.len() > 6 && mean < LITTLE, "{setting:?}: spendable at the first refusal: {users:?}");
+        assert!(users.len() > 6 && mean < LITTLE, "{setting:?}: unused at the first refusal: {users:?}");
     }
 }
 
 #[test]
-fn items_about_a_hot_bucket_do_not_grow_with_the_rate() {
+fn items_for_a_hot_bucket_do_not_grow_with_the_rate() {
     let hot = |rate| {
         let steady = Setting { rate, ..SMALL }.measure().steady;
         steady.items.organisation * 1_000 / steady.length_ms
     };
     let (slow, fast) = (hot(200), hot(2_000));
-    assert!(fast < 4 * slow, "ten times the rate: {slow} and {fast} items a second");
+    assert!(fast < 4 * slow, "ten times the rate: {slow} and {fast} items per second");
 }
 
 #[test]
-fn a_region_s_requests_wait_as_in_one_building() {
+fn regional_groups_keep_waits_as_short_as_in_one_region() {
     let regions = Some(Regions { design: Design::Groups, cut_windows: 0 });
     let figures = Setting { nodes: 99, users: 100_000, rate: 1_000, seed: 1, regions }.measure();
     let waits = [50, 99].map(|percent| figures.steady.wait_ms(percent)); // In virtual time.
@@ -71,7 +72,7 @@ fn a_region_s_requests_wait_as_in_one_building() {
 }
 
 #[test]
-fn a_region_that_is_cut_off_uses_up_its_sixth() {
+fn an_isolated_region_spends_its_sixth_of_the_limit() {
     let setting =
         Setting { nodes: 9, regions: Some(Regions { design: Design::Groups, cut_windows: 3 }), ..SMALL };
     let Figures { spent: [first, second, alone], unbooked, .. } = setting.measure();

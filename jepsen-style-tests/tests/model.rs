@@ -1,17 +1,17 @@
-//! The model check: every state of some small worlds is searched for a broken promise. Larger worlds take minutes each:
+//! Searches every state of small scopes for property violations. The large scopes take minutes each:
 //! `cargo test -p tollgate-jepsen --test integration model:: -- --ignored --nocapture`.
 
 use tollgate_jepsen::model::search::{Kind, exhaust};
 use tollgate_jepsen::model::{Scope, scopes};
 
-/// Every promise holds in every state of the scope, and the scope's examples are among them.
+/// Asserts that the scope has no violation, and an example of each reachability property.
 fn holds(name: &str, scope: Scope) {
     let search = exhaust(scope);
     println!("{name}: {} states in {:.1?}", search.states, search.took);
     for one in &search.found {
-        assert_eq!(one.kind, Kind::Example, "{name}: not so: {}\n{:#?}", one.promise, one.steps);
+        assert_eq!(one.kind, Kind::Example, "{name}: violated: {}\n{:#?}", one.promise, one.steps);
     }
-    assert_eq!(search.found.len(), search.examples, "{name}: too small to show what it should");
+    assert_eq!(search.found.len(), search.examples, "{name}: an expected state is unreachable");
 }
 
 #[test]

@@ -1,10 +1,10 @@
-//! The model check can fail: with any one guard taken away, it finds a broken promise, by a shortest way.
+//! Checks that the model check can fail: for each planted fault, it finds a shortest path to a violation.
 
 use tollgate_jepsen::model::search::{break_promise, break_with};
 use tollgate_jepsen::model::{LIMITS_HOLD, Scope, scopes};
 use tollgate_ratelimit::fault::{ALL, Fault};
 
-/// Where to look for what a missing guard does.
+/// The scope in which a fault causes a violation.
 const fn scope_of(fault: Fault) -> Scope {
     match fault {
         Fault::SequenceUnchecked | Fault::ReturnedTwice | Fault::ReturnStillSpendable => scopes::RECALL,
@@ -20,10 +20,10 @@ const fn scope_of(fault: Fault) -> Scope {
     }
 }
 
-/// More steps than the longest of the shortest ways.
+/// Longer than the shortest path to any fault's violation.
 const MOST_STEPS: usize = 12;
 
-/// The ledger's own assertions are one of the promises: what they print is not of interest here.
+/// Suppresses panic messages from the ledger's assertions, which the model reports as violations.
 fn hush() {
     std::panic::set_hook(Box::new(|panic| {
         let from_ledger = panic.location().is_some_and(|place| place.file().contains("ratelimit"));
@@ -34,25 +34,25 @@ fn hush() {
 }
 
 #[test]
-fn every_planted_fault_breaks_a_promise() {
+fn every_planted_fault_violates_a_property() {
     if !crate::has_planted_faults("model_faults") {
         return;
     }
     hush();
-    // How fast answers come is known to the simulator alone, and only it has real wallets.
+    // These two faults need streaming rates or real wallets, which only the simulator has.
     for fault in ALL.into_iter().filter(|fault| ![Fault::EndedTooLate, Fault::LimitByHearsay].contains(fault))
     {
         let search = break_with(fault, scope_of(fault), MOST_STEPS);
-        let search = search.unwrap_or_else(|| panic!("{fault:?} breaks nothing in {MOST_STEPS} steps"));
+        let search = search.unwrap_or_else(|| panic!("{fault:?} causes no violation in {MOST_STEPS} steps"));
         let broken = &search.found[0];
-        println!("{fault:?}: {} states: not so: {}: {:?}", search.states, broken.promise, broken.steps);
+        println!("{fault:?}: {} states: violated: {}: {:?}", search.states, broken.promise, broken.steps);
         println!("{fault:?}: {} steps, the last search took {:.1?}", broken.steps.len(), search.took);
     }
 }
 
-/// The tighter promises see most faults before anything is lost. The one that counts sees them, too.
+/// Stricter properties detect most faults before any overspending. The limit property must detect these faults too.
 #[test]
-fn faults_that_lose_money_are_seen_as_money_lost() {
+fn faults_that_overspend_violate_the_limit_property() {
     if !crate::has_planted_faults("model_faults") {
         return;
     }
@@ -68,8 +68,8 @@ fn faults_that_lose_money_are_seen_as_money_lost() {
         Fault::GrowthForgotten,
     ] {
         let search = break_promise(fault, scope_of(fault), LIMITS_HOLD);
-        let Some(broken) = search.found.first() else { panic!("{fault:?} loses nothing") };
+        let Some(broken) = search.found.first() else { panic!("{fault:?} does not overspend") };
         println!("{fault:?}: {} states in {:.1?}: {:?}", search.states, search.took, broken.steps);
-        println!("{fault:?}: loses money in {} steps", broken.steps.len());
+        println!("{fault:?}: overspends in {} steps", broken.steps.len());
     }
 }

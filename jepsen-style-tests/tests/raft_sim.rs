@@ -1,5 +1,5 @@
-//! The consensus simulator in CI: the real Raft, log, state machine and snapshots hold every promise over many seeds, and each
-//! guard that is taken away is missed soon.
+//! Runs the Raft simulator in CI. The real Raft, log, state machine and snapshots must satisfy every property over many
+//! seeds, and each planted fault must be detected within a few seeds.
 
 use tollgate_jepsen::raft_sim::campaign::Campaign;
 use tollgate_jepsen::raft_sim::{ALL, Planted, distance, run};
@@ -8,7 +8,7 @@ const SEEDS: u64 = 300;
 const THREADS: u64 = 2;
 
 #[test]
-fn three_hundred_seeds_keep_every_promise() {
+fn three_hundred_seeds_satisfy_every_property() {
     let campaign = Campaign { seeds: 0..SEEDS, planted: None, threads: THREADS };
     let found = campaign.run(1);
     if let Some(first) = found.failed.first() {
@@ -18,13 +18,13 @@ fn three_hundred_seeds_keep_every_promise() {
     let figures = found.figures;
     let often =
         [figures.requests, figures.edits, figures.reads, figures.unknown, figures.crashes, figures.cuts];
-    assert!(often.iter().all(|count| *count > 2 * SEEDS), "hardly anything was tried: {figures:?}");
+    assert!(often.iter().all(|count| *count > 2 * SEEDS), "too few events: {figures:?}");
     let seldom = [figures.installed, figures.replaced];
-    assert!(seldom.iter().all(|count| *count > SEEDS / 4), "hardly anything was tried: {figures:?}");
+    assert!(seldom.iter().all(|count| *count > SEEDS / 4), "too few events: {figures:?}");
 }
 
 #[test]
-fn a_seed_is_the_same_run_each_time() {
+fn runs_are_deterministic() {
     for seed in [3, 4] {
         let [one, other] = [(); 2].map(|()| run(seed, None));
         assert_eq!((one.entries, one.figures), (other.entries, other.figures), "seed {seed}");
@@ -33,7 +33,7 @@ fn a_seed_is_the_same_run_each_time() {
 }
 
 #[test]
-fn an_idle_cluster_over_oceans_keeps_its_leader_for_an_hour() {
+fn an_idle_high_latency_cluster_keeps_its_leader_for_an_hour() {
     assert_eq!(distance::run(1, 3, 150, 3_600_000).expect("a leader").needless, 0);
 }
 
@@ -48,11 +48,11 @@ fn a_lost_leader_is_replaced_within_ten_round_trips_and_two_seconds() {
             times.push(seen.replaced_ms);
         }
         times.sort_unstable();
-        println!("{one_way_ms} ms one way: {} ms in the middle, {} at most", times[15], times[29]);
+        println!("{one_way_ms} ms one way: median {} ms, max {} ms", times[15], times[29]);
     }
 }
 
-/// Each guard, and within how many seeds its absence must be noticed.
+/// Each planted fault, and the number of seeds within which it must be detected.
 #[rustfmt::skip]
 const NOTICED_WITHIN: [(Planted, u64); ALL.len()] = [
     (Planted::AcknowledgeBeforeDurable, 20),
@@ -62,12 +62,12 @@ const NOTICED_WITHIN: [(Planted, u64); ALL.len()] = [
 ];
 
 #[test]
-fn every_planted_fault_is_noticed() {
+fn every_planted_fault_is_detected() {
     if !crate::has_planted_faults("raft_sim") {
         return;
     }
     for (planted, most) in NOTICED_WITHIN {
         let found = Campaign { seeds: 0..most, planted: Some(planted), threads: THREADS }.run(1);
-        assert!(!found.failed.is_empty(), "{planted:?} was not noticed within {most} seeds");
+        assert!(!found.failed.is_empty(), "{planted:?} was not detected within {most} seeds");
     }
 }

@@ -1,5 +1,5 @@
-//! Real nodes in CI: each kind of fault once, and each planted bug caught. Promises of how soon something happens are printed and not
-//! asserted here, since a busy machine breaks them by itself; the command asserts them too.
+//! Runs real nodes in CI: each kind of fault once, and each planted bug. Timing properties are printed but not
+//! asserted, because a busy machine can violate them without any bug. The `real` command checks those too.
 
 use tollgate_harness::skip;
 
@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::Command;
 
 const REAL: &str = env!("CARGO_BIN_EXE_real");
-/// Names an older version's binary. Without it, nodes are upgraded to the version that they have.
+/// The environment variable with the path of an older binary. If it is unset, nodes are upgraded to the same version.
 const OLDER: &str = "TOLLGATE_TEST_OLDER";
 
 const AT_ANY_SPEED: [&str; 6] = [
@@ -19,7 +19,7 @@ const AT_ANY_SPEED: [&str; 6] = [
     "no secret is logged",
 ];
 
-/// What a run printed. None: this machine can't have it.
+/// Runs `real` and returns its output, or `None` if this machine lacks a prerequisite.
 fn run(line: &str, more: &[&str]) -> Option<String> {
     let out = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("real{}", line.replace([' ', ','], "-")));
     let _there_may_be_none = std::fs::remove_dir_all(&out);
@@ -45,12 +45,12 @@ fn holds(line: &str, more: &[&str], faults: &[&str]) {
         assert!(printed.contains(&format!("holds  {promise}")), "{promise}");
     }
     for fault in faults {
-        assert!(printed.contains(fault), "nobody was struck by: {fault}");
+        assert!(printed.contains(fault), "fault was not injected: {fault}");
     }
 }
 
 #[test]
-fn faults_of_lines_clocks_and_processes_break_no_promise() {
+fn network_clock_and_process_faults_violate_no_property() {
     holds(
         "--seconds 80 --seed 138 --faults partition,link,clock,kill,pause",
         &[],
@@ -59,12 +59,12 @@ fn faults_of_lines_clocks_and_processes_break_no_promise() {
 }
 
 #[test]
-fn faults_of_disks_break_no_promise() {
+fn disk_faults_violate_no_property() {
     holds("--seconds 75 --seed 3149 --faults disk,torn", &[], &["disk full", "disk failing", "lost its end"]);
 }
 
 #[test]
-fn operators_break_no_promise() {
+fn operators_violate_no_property() {
     let own = Path::new(REAL).with_file_name("tollgate").display().to_string();
     let older = std::env::var(OLDER).unwrap_or(own);
     holds(

@@ -1,16 +1,16 @@
-//! The simulator in CI: many seeds hold every promise, seeds that once failed go on holding them, and each guard that is
-//! taken away is missed soon.
+//! Runs the quota simulator in CI. Many seeds and the regression seeds must satisfy every property, and each planted
+//! fault must be detected within a few seeds.
 
 use tollgate_jepsen::sim::campaign::{Campaign, story};
 use tollgate_jepsen::sim::world::Figures;
 use tollgate_ratelimit::fault::{ALL, Fault};
 
-/// So long is each run.
+/// The number of events per run.
 const EVENTS: u64 = 10_000;
 const THREADS: u64 = 2;
 
 #[test]
-fn five_hundred_seeds_keep_every_promise() {
+fn five_hundred_seeds_satisfy_every_property() {
     let found = Campaign { seeds: 0..500, events: EVENTS, fault: None, threads: THREADS }.run(1);
     if let Some(first) = found.failed.first() {
         panic!("seed {}: {}\n{}", first.seed, first.violated, story(first.seed, EVENTS, None));
@@ -18,16 +18,16 @@ fn five_hundred_seeds_keep_every_promise() {
     assert_eq!(found.seeds, 500);
     let Figures { admitted, refused, waited, deaths, leaders, grown, cut, .. } = found.figures;
     let was_tried = [admitted, refused, waited, deaths, leaders, grown, cut];
-    assert!(was_tried.iter().all(|count| *count > 500), "hardly anything was tried: {:?}", found.figures);
+    assert!(was_tried.iter().all(|count| *count > 500), "too few events: {:?}", found.figures);
 }
 
 #[test]
-fn seeds_that_failed_once_hold() {
+fn regression_seeds_pass() {
     #[rustfmt::skip]
     let seeds = [
-        (  7, "the journal named what was spent by its bucket, behind the lease that had come meanwhile"),
-        ( 54, "the same, told under both names by a restart"),
-        (817, "a node left that had asked for another session in place of a lost one"),
+        (  7, "the journal recorded spend by bucket although a lease had arrived in the meantime"),
+        ( 54, "a restart reported such spend both by bucket and by lease"),
+        (817, "a node left after it had requested a session to replace a lost one"),
     ];
     for (seed, why) in seeds {
         let found = Campaign { seeds: seed..seed + 1, events: EVENTS, fault: None, threads: 1 }.run(1);
@@ -35,7 +35,7 @@ fn seeds_that_failed_once_hold() {
     }
 }
 
-/// Each guard, and within how many seeds its absence must be noticed.
+/// Each planted fault, and the number of seeds within which it must be detected.
 #[rustfmt::skip]
 const NOTICED_WITHIN: [(Fault, u64); ALL.len()] = [
     (Fault::SequenceUnchecked,     5),
@@ -57,13 +57,13 @@ const NOTICED_WITHIN: [(Fault, u64); ALL.len()] = [
 ];
 
 #[test]
-fn every_planted_fault_is_noticed() {
+fn every_planted_fault_is_detected() {
     if !crate::has_planted_faults("sim") {
         return;
     }
     for fault in ALL {
         let (_, most) = NOTICED_WITHIN.iter().find(|(one, _)| *one == fault).expect("each fault has its row");
         let found = Campaign { seeds: 0..*most, events: EVENTS, fault: Some(fault), threads: THREADS }.run(1);
-        assert!(!found.failed.is_empty(), "{fault:?} was not noticed within {most} seeds");
+        assert!(!found.failed.is_empty(), "{fault:?} was not detected within {most} seeds");
     }
 }

@@ -1,4 +1,4 @@
-//! What leases cost and what they leave unused, as tables: `cargo run -p tollgate-jepsen --release --bin efficiency`.
+//! Prints tables of lease overhead and unused budget: `cargo run -p tollgate-jepsen --release --bin efficiency`.
 
 use std::process::ExitCode;
 
@@ -10,7 +10,7 @@ fn main() -> ExitCode {
         Some("regions") => table::print_regions(),
         Some("cut-off") => table::print_cut_off(),
         Some(other) => {
-            eprintln!("expected nothing, `regions` or `cut-off`; `{other}` came");
+            eprintln!("unknown argument `{other}`; expected `regions`, `cut-off` or no argument");
             return ExitCode::from(2);
         }
     }

@@ -1,4 +1,4 @@
-//! Campaigns of the consensus simulator: `raft-sim --seeds A..B [--fault NAME]`, or one seed again: `raft-sim --seed S`.
+//! Runs the Raft simulator: `raft-sim --seeds A..B [--fault NAME]` for a campaign, `raft-sim --seed S` for one seed.
 
 use std::process::ExitCode;
 

@@ -1,4 +1,4 @@
-//! Real nodes under faults: `real --nodes 3 --seconds 60 --seed 7`. See `tollgate_jepsen::real`.
+//! Injects faults into real nodes: `real --nodes 3 --seconds 60 --seed 7`. See `tollgate_jepsen::real`.
 
 use std::process::ExitCode;
 

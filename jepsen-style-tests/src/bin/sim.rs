@@ -1,4 +1,5 @@
-//! Campaigns of the simulator: `sim --seeds A..B [--events N] [--fault NAME]`, or one seed with its story: `sim --seed S --trace`.
+//! Runs the quota simulator: `sim --seeds A..B [--events N] [--fault NAME]` for a campaign, `sim --seed S --trace` to
+//! trace one seed.
 
 use std::process::ExitCode;
 

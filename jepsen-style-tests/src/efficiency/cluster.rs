@@ -1,4 +1,4 @@
-//! One ledger, the world's or a group's, and what is counted of its entries.
+//! One ledger, either the global one or a regional group's, and the item counts of its log entries.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,22 +14,21 @@ use tollgate_ratelimit::window::{Fixed, Period, Window};
 use super::Setting;
 use super::figures::Items;
 
-/// A minute begins here.
+/// The start of the simulation, on a minute boundary.
 pub(super) const START: Timestamp = Timestamp(20_700 * 24 * 3_600_000);
 pub(super) const ORGANISATION: BudgetId = BudgetId(1);
 pub(super) const USER: BudgetId = BudgetId(2);
 
-/// See the file's purpose.
+/// A ledger with its pending batches and the node of each session.
 #[derive(Default)]
 pub(super) struct Cluster {
     pub(super) ledger: Ledger,
     pub(super) inbox: Vec<Batch>,
     pub(super) holders: BTreeMap<SessionId, usize>,
-    /// The leases of the organisation's buckets.
     organisations: BTreeSet<LeaseId>,
 }
 
-/// What an entry led to.
+/// The result of applying a log entry.
 pub(super) struct Committed {
     pub(super) answers: Vec<Answer>,
     pub(super) nudges: Vec<Nudge>,
@@ -37,7 +36,7 @@ pub(super) struct Committed {
 }
 
 impl Cluster {
-    /// With both budgets.
+    /// Creates the global ledger with the user budget and the organisation budget.
     pub(super) fn world(setting: &Setting) -> Self {
         let mut world = Self::default();
         let user = budget("user", vec![Dimension::User], setting.user_limit());
@@ -50,13 +49,13 @@ impl Cluster {
     pub(super) fn open_session(&mut self, node: usize) -> SessionId {
         let command = Command::OpenSession { node: NodeId(node as u64), incarnation: 1 };
         let Outcome::SessionOpened { session, .. } = self.ledger.apply(&command, START).outcome else {
-            panic!("a ledger has room for these sessions")
+            panic!("the node count is below the ledger's session limit")
         };
         self.holders.insert(session, node);
         session
     }
 
-    /// A quorum has it.
+    /// Applies a command that a quorum has accepted.
     pub(super) fn commit(&mut self, command: Command, stamp: Timestamp) -> Committed {
         let Applied { outcome, nudges } = self.ledger.apply(&command, stamp);
         let mut items = Items::default();

@@ -1,84 +1,84 @@
-//! What was counted.
+//! The metrics of an efficiency run.
 
-/// What was counted in the measured window.
+/// Metrics of the measured window.
 #[derive(Clone, Debug, Default)]
 pub struct Figures {
-    /// While more than a tenth of the organisation's limit was left, and after that.
+    /// The phase in which more than a tenth of the organisation's limit is left.
     pub steady: Phase,
-    /// See `steady`.
+    /// The rest of the window.
     pub tail: Phase,
     /// The organisation's bucket.
     pub organisation: Left,
-    /// The buckets of users that were refused something.
+    /// The user buckets that refused at least one request.
     pub users: Vec<Left>,
     /// Tokens that each region spent.
     pub spent: [u64; super::REGIONS],
-    /// Tokens that were spent in all windows and are not in the world's rows in the end.
+    /// Tokens spent in any window that are missing from the global ledger's rows at the end.
     pub unbooked: i128,
 }
 
-/// A part of the window.
+/// Metrics of one part of the window.
 #[derive(Clone, Debug, Default)]
 pub struct Phase {
-    /// How long it was.
+    /// The duration of the phase.
     pub length_ms: u64,
-    /// Requests that came.
+    /// Requests received.
     pub requests: u64,
-    /// Requests that were let through.
+    /// Requests admitted.
     pub admitted: u64,
-    /// Requests that were refused.
+    /// Requests refused.
     pub refused: u64,
-    /// Those of them that the ledger was asked about first.
+    /// Refused requests that first waited for a lease.
     pub refused_after_asking: u64,
-    /// How long requests waited that did, in milliseconds; in no order.
+    /// The wait time of each request that waited for a lease, unsorted.
     pub waits_ms: Vec<u64>,
-    /// Those of them for which the organisation's lease lacked something, rather than a user's that the node had none of yet.
+    /// Requests that waited for the organisation's lease. The others waited only for a user's lease.
     pub waited_for_organisation: u64,
-    /// Entries of the log that every node gets.
+    /// Entries in the global log, which every node replicates.
     pub entries: u64,
-    /// Their size.
+    /// The total size of those entries.
     pub bytes: u64,
-    /// Their items.
+    /// Batch items applied by all ledgers.
     pub items: Items,
 }
 
-/// Sub-commands by what they were for.
+/// Batch items, counted by purpose.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Items {
-    /// Somebody waits.
+    /// Lease requests on which a client request is waiting.
     pub needs: u64,
-    /// A lease runs low, or the next window's is asked for.
+    /// Top-ups of a low lease, and prefetches for the next window.
     pub wants: u64,
-    /// What was spent is told.
+    /// Usage reports.
     pub reports: u64,
-    /// A lease is given back.
+    /// Lease closures.
     pub closes: u64,
-    /// Those of all of them that were about the organisation's bucket.
+    /// Items of any kind for the organisation's bucket.
     pub organisation: u64,
 }
 
-/// What a bucket had left, in parts of a million of its limit.
+/// The unused part of a bucket, in parts per million of its limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Left {
-    /// Neither spent nor held anywhere when a request was first refused for want of it; 0 where that request needed more.
+    /// The amount neither spent nor reserved when the bucket first refused a request; 0 if that request needed more.
     pub at_first_refusal: Option<u64>,
-    /// The same when a request was first told that the bucket is spent until its window ends.
+    /// The same amount when the bucket was first reported as exhausted for the rest of the window.
     pub at_first_final_refusal: Option<u64>,
-    /// Not spent when the window's last request had ended.
+    /// The amount unspent after the window's last request ended.
     pub in_the_end: u64,
-    /// Requests that were refused although neither spent nor held was as much as they needed.
+    /// The number of requests that were refused although the free amount could have paid for them.
     pub wrongly_refused: u64,
 }
 
 impl Items {
-    /// All.
+    /// The number of items of all kinds.
     pub const fn all(&self) -> u64 {
         self.needs + self.wants + self.reports + self.closes
     }
 }
 
 impl Phase {
-    /// The wait that `percent` of those who waited did not pass.
+    /// The given percentile of the wait times.
     pub fn wait_ms(&self, percent: usize) -> u64 {
         let mut waits = self.waits_ms.clone();
         waits.sort_unstable();

@@ -1,4 +1,5 @@
-//! The ledgers and the ways between them. What nodes say within one tick becomes one entry, which a quorum has a round trip later.
+//! The ledgers and the network between them. A leader collects batches into one log entry, which commits one round trip
+//! later.
 
 use tollgate_ratelimit::ledger::command::{Batch, Command, NodeId, SessionId};
 use tollgate_ratelimit::ledger::regions::{Notices, RegionCommand};
@@ -8,35 +9,35 @@ use super::cluster::{Cluster, Committed, START};
 use super::world::{Event, World};
 use super::{Design, REGIONS, Setting, WINDOW_MS};
 
-/// A message's way in a building is this long or a millisecond more: three milliseconds there and back on average.
+/// One-way latency within a data center. Jitter adds 0 or 1 ms, so the mean round trip is 3 ms.
 const WAY_MS: u64 = 1;
-/// And so much longer to another region.
+/// Additional one-way latency to another region.
 pub(super) const FAR_MS: u64 = 100;
-/// A quorum takes as long as a message there and back.
+/// Commit latency: one round trip.
 const QUORUM_MS: u64 = 3;
-/// A leader makes an entry so often, if something came.
+/// The interval at which a leader proposes the batches that it has received.
 const GATHER_MS: u64 = 2;
-/// And says what time it is so often.
+/// The interval at which a leader advances cluster time.
 const TICK_MS: u64 = 500;
-/// A group's leader looks for notices and reports so often.
+/// The interval at which a group's leader polls for notices and reports.
 const RELAY_MS: u64 = 10;
-/// The place of the world's ledger. Those of the groups come before it.
+/// The index of the global ledger. The groups' ledgers precede it.
 const WORLD: usize = REGIONS;
 
-/// What happens at ledgers.
+/// An event at a ledger. The first field is the ledger's index.
 pub(super) enum Step {
     Said(usize, Batch),
     Propose(usize),
-    /// To which ledger, what, and when it was proposed.
+    /// The ledger, the command and the time of the proposal.
     Commit(usize, Command, u64),
     Tick,
     Relay(usize),
 }
 
-/// See the file's purpose.
+/// The global ledger and the ledgers of the regional groups.
 pub(super) struct Ledgers {
     all: [Cluster; REGIONS + 1],
-    /// Of each group: its name, the notices that were sent to it, and its last report that was sent.
+    /// For each group: its id, the number of notices sent to it, and the sequence number of the last report it sent.
     groups: Vec<(SessionId, u64, u64)>,
 }
 
@@ -61,7 +62,7 @@ impl Ledgers {
         self.all[self.of(node)].open_session(node)
     }
 
-    /// Tokens in the world's rows.
+    /// The total tokens in the global ledger's rows.
     pub(super) fn booked(&self) -> i128 {
         let rows = self.all[WORLD].ledger.rows();
         let all = rows.entries(&mut tollgate_ratelimit::ledger::rows::Cursor::default(), usize::MAX);
@@ -107,15 +108,15 @@ impl World {
         }
     }
 
-    /// Passes notices down and reports up.
+    /// Forwards notices from the global ledger to a group, and reports in the other direction.
     fn relay(&mut self, region: usize) {
         let (now_ms, far_ms) = (self.now_ms, self.far_ms(region));
         let (group, told, reported) = self.ledgers.groups[region];
-        let borrower = self.ledgers.all[region].ledger.borrower().expect("it is a group's");
+        let borrower = self.ledgers.all[region].ledger.borrower().expect("a group's ledger is a borrower");
         let is_due = borrower.heard == told && borrower.is_due(START.plus(now_ms));
         let report =
             borrower.report.as_ref().filter(|report| report.sequence > reported && far_ms.is_some()).cloned();
-        let run = self.ledgers.all[WORLD].ledger.groups()[&group].notices(told).expect("none was left out");
+        let run = self.ledgers.all[WORLD].ledger.groups()[&group].notices(told).expect("no gap in notices");
         if let Some(far_ms) = far_ms.filter(|_| !run.notices.is_empty()) {
             self.ledgers.groups[region].1 += run.notices.len() as u64;
             self.propose(region, RegionCommand::Hear(run).into(), now_ms + far_ms + WAY_MS);
@@ -159,13 +160,13 @@ impl World {
         }
     }
 
-    /// When a message between a node and its ledger arrives, if it does.
+    /// The arrival time of a message between a node and its ledger, or `None` if the node is cut off.
     fn arrival(&mut self, node: usize) -> Option<u64> {
         let far_ms = if self.ledgers.of(node) == WORLD { self.far_ms(node % REGIONS)? } else { 0 };
         Some(self.now_ms + far_ms + WAY_MS + self.dice.below(2))
     }
 
-    /// How far a region is from the world's leader. None while it is cut off.
+    /// One-way latency between a region and the global leader, or `None` while the region is cut off.
     fn far_ms(&self, region: usize) -> Option<u64> {
         let Some(regions) = self.setting.regions.filter(|_| region > 0) else { return Some(0) };
         let is_cut = region == REGIONS - 1 && (1..=regions.cut_windows).contains(&(self.now_ms / WINDOW_MS));

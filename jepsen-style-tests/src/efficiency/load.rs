@@ -1,16 +1,16 @@
-//! Who asks, when, and what it costs. Nodes are met evenly; users by Zipf's law; costs have the shape of a public trace of
-//! conversations: long prompts, short answers, some long ones.
+//! Generates the request load. Nodes are chosen uniformly and users by Zipf's law. Token counts follow the shape of a
+//! public conversation trace: long prompts and mostly short responses.
 
 use super::Setting;
 use crate::sim::dice::Dice;
 
 /// Zipf's exponent.
 const EXPONENT: f64 = 1.1;
-/// Prompts, in tokens: anything between.
+/// The range of prompt sizes in tokens, sampled uniformly.
 const PROMPT: (u64, u64) = (200, 2_000);
-/// No answer is longer: clients say so, and that much is held.
+/// The output limit that clients send. Each request reserves this many output tokens.
 const MOST_OUTPUT: u64 = 1_000;
-/// The length of answers by fortieths: lognormal, half of them up to 129 tokens, a sigma of 0.94, cut off.
+/// Output lengths at quantiles of 1/40: lognormal with a median of 129 tokens and a sigma of 0.94, capped at the limit.
 const OUTPUT: [u64; 41] = [
     1,
     20,
@@ -56,18 +56,18 @@ const OUTPUT: [u64; 41] = [
 ];
 /// What a request costs on average.
 pub(super) const MEAN_TOKENS: u64 = PROMPT.0.midpoint(PROMPT.1) + 193;
-/// Until the first token comes, and for each token.
+/// The time to the first token, and the time per token.
 const FIRST_TOKEN_MS: u64 = 300;
 const TOKEN_MS: u64 = 20;
 
-/// A request.
+/// A generated request.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Request {
     pub(super) node: usize,
     pub(super) user: u32,
-    /// The most that it may cost: what is held.
+    /// The maximum cost, which is reserved.
     pub(super) bound: u64,
-    /// What it will cost.
+    /// The actual cost.
     pub(super) actual: u64,
     pub(super) runs_ms: u64,
 }
@@ -75,9 +75,9 @@ pub(super) struct Request {
 /// All requests of a run.
 pub(super) struct Load {
     nodes: usize,
-    /// For each user, how often it and all before it ask.
+    /// The cumulative request weight of the users, by rank.
     cumulative: Vec<f64>,
-    /// When somebody asks, the last first.
+    /// The remaining arrival times, latest first.
     moments: Vec<u64>,
     dice: Dice,
 }
@@ -96,7 +96,7 @@ impl Load {
         Self { nodes: setting.nodes, cumulative: cumulative.collect(), moments, dice }
     }
 
-    /// When the next one comes.
+    /// Returns the next arrival time.
     pub(super) fn next_moment(&mut self) -> Option<u64> {
         self.moments.pop()
     }
@@ -118,7 +118,7 @@ impl Load {
         let all = self.cumulative.last().copied().unwrap_or_default();
         let thrown = f64::from(fine) / f64::from(u32::MAX) * all;
         let rank = self.cumulative.partition_point(|upto| *upto < thrown).min(self.cumulative.len() - 1);
-        u32::try_from(rank).expect("there are as many users as a u32 counts")
+        u32::try_from(rank).expect("the user count is a u32")
     }
 
     fn output(&mut self) -> u64 {

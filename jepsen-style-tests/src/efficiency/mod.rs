@@ -1,15 +1,15 @@
-//! What leases cost and what they leave unused: real wallets and the real ledger without faults, in one thread and in
-//! virtual time, under a load of which a third fits into the organisation's budget.
+//! Measures lease overhead and unused budget. Runs real wallets and the real ledger without faults, on one thread and
+//! in virtual time. The offered load is three times the organisation's budget.
 //!
 //! ```text
-//!  Load ─▶ Node (wallet) ──way──▶ Leader: gathers for 2 ms ──quorum──▶ Ledger::apply ──way──▶ Node
-//!            │ admitted, refused, waited                  │ entries, items
-//!            ▼                                            ▼
-//!          Truth: what is spent and held really ─────▶ Figures ─▶ Table
+//!  Load ─▶ Node (wallet) ──network──▶ Leader: batches for 2 ms ──quorum──▶ Ledger::apply ──network──▶ Node
+//!            │ admitted, refused, waited                      │ entries, items
+//!            ▼                                                ▼
+//!          ground truth: actually spent and reserved ─────▶ Metrics ─▶ table
 //! ```
 //!
-//! Each request holds of two strict budgets of tokens a minute, its user's and the organisation's. The first minute warms
-//! up; the second one is measured, from the rush at its start over the last tenth of the budget to its end.
+//! Each request reserves from two strict per-minute token budgets: its user's and the organisation's. The first minute
+//! is a warm-up. The second is measured in full, including the burst at its start and the last tenth of the budget.
 
 mod cluster;
 mod figures;
@@ -23,52 +23,52 @@ mod world;
 pub use figures::{Figures, Left, Phase};
 use world::World;
 
-/// What is measured: how large a cluster, under which load.
+/// The cluster size and load to measure.
 #[derive(Clone, Copy, Debug)]
 pub struct Setting {
-    /// Nodes. A request comes to any of them.
+    /// The number of nodes. Requests are spread evenly over them.
     pub nodes: usize,
-    /// Users. The second one asks 2^1.1 times less often than the first, the third one 3^1.1 times less.
+    /// The number of users. The user of rank n sends n^1.1 times fewer requests than the first.
     pub users: u32,
-    /// Requests that all of them send in a second.
+    /// Total requests per second.
     pub rate: u64,
-    /// What dice are thrown from.
+    /// The random seed.
     pub seed: u64,
-    /// None: one building.
+    /// `None` means a single data center.
     pub regions: Option<Regions>,
 }
 
-/// Three regions, 100 ms from each other one way. Nodes stand in each in turn, and the world's leader in the first.
+/// Three regions, 100 ms apart one way. Nodes are assigned round-robin, and the global leader is in the first region.
 #[derive(Clone, Copy, Debug)]
 pub struct Regions {
-    /// How requests come to their leases.
+    /// Where nodes get their leases.
     pub design: Design,
-    /// The last region is cut off after the first window, for so many. The last of them is the one that is measured.
+    /// The number of windows, after the first, for which the last region is cut off. The last of them is measured.
     pub cut_windows: u64,
 }
 
-/// What was tried.
+/// The multi-region designs to compare.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Design {
-    /// Each node leases from the world.
+    /// Each node leases from the global ledger.
     Direct,
-    /// The same, and asks for ten times as much at first.
+    /// Like `Direct`, but the first lease is ten times larger.
     LongLeases,
-    /// The same, and a user's requests go to one node of their region. The hop there is not counted.
+    /// Like `Direct`, but a user's requests go to one node per region. The extra hop is not counted.
     HomeNode,
-    /// Each node leases from its region's group: what Tollgate does.
+    /// Each node leases from its regional group. Tollgate uses this design.
     Groups,
 }
 
 const REGIONS: usize = 3;
 
-/// Both budgets start anew so often.
+/// The window length of both budgets.
 const WINDOW_MS: u64 = 60_000;
-/// What the load asks for, in limits of the organisation.
+/// The offered load, as a multiple of the organisation's limit.
 const OFFERED: u64 = 3;
-/// The limit of a user is such a part of the organisation's: the first twenty of a thousand users reach it.
+/// A user's limit is the organisation's divided by this. The top 20 of 1,000 users reach it.
 const USER_PART: u64 = 50;
-/// But a user can pay for some requests in any case.
+/// The minimum user limit, so that a user can always pay for a few requests.
 const LEAST_USER_LIMIT: u64 = 30_000;
 
 impl Setting {
@@ -76,26 +76,26 @@ impl Setting {
         self.regions.map_or(Design::Direct, |regions| regions.design)
     }
 
-    /// The window that is measured; those before it warm up.
+    /// The index of the measured window. Earlier windows are the warm-up.
     fn measured(&self) -> u64 {
         self.regions.map_or(1, |regions| regions.cut_windows.max(1))
     }
 
-    /// What the organisation may spend in a window.
+    /// The organisation's limit per window.
     pub const fn limit(&self) -> u64 {
         self.rate * WINDOW_MS / 1_000 * load::MEAN_TOKENS / OFFERED
     }
 
-    /// What one user may.
+    /// Each user's limit per window.
     pub const fn user_limit(&self) -> u64 {
         let part = self.limit() / USER_PART;
         if part < LEAST_USER_LIMIT { LEAST_USER_LIMIT } else { part }
     }
 
-    /// Runs two windows of it or more, and measures the last one.
+    /// Runs at least two windows and measures the last one.
     ///
     /// # Panics
-    /// If more is spent than a limit: then figures would be of no use.
+    /// If a limit is exceeded, because the metrics would be meaningless.
     pub fn measure(self) -> Figures {
         World::new(self).run()
     }

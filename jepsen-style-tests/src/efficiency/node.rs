@@ -1,4 +1,4 @@
-//! One node: a real wallet, the requests that wait at it, and whether it looks after the wallet soon.
+//! A simulated node and its requests.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use tollgate_ratelimit::wallet::{Hold, Settings, Ticket, Wallet};
 
 use super::load::Request;
 
-/// See the file's purpose.
+/// A real wallet, the requests that wait for it, and its polling state.
 pub(super) struct Node {
     pub(super) wallet: Arc<Wallet>,
     pub(super) waiting: BTreeMap<Ticket, Waiting>,
@@ -23,12 +23,12 @@ pub(super) struct Waiting {
     pub(super) since_ms: u64,
 }
 
-/// A request that a provider answers.
+/// An in-flight request.
 #[derive(Debug)]
 pub(super) struct Running {
     pub(super) hold: Hold,
     pub(super) request: Request,
-    /// The number of the window that pays.
+    /// The index of the window that is charged.
     pub(super) window: u64,
 }
 

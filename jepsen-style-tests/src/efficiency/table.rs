@@ -1,15 +1,15 @@
-//! Figures as tables in Markdown, as they stand in the README.
+//! Formats metrics as Markdown tables for the README.
 
 use std::fmt::Write as _;
 
 use super::{Design, Figures, Left, Phase, Regions, Setting};
 
-/// One seed for all rows.
+/// The seed of every row.
 const SEED: u64 = 1;
-/// Requests a second of the first table.
+/// Requests per second in the first table.
 const RATE: u64 = 1_000;
 
-/// Measures and prints all tables; rows are printed as they are there.
+/// Measures and prints the single-region tables. Each row is printed as soon as it is measured.
 pub fn print() {
     println!("{}", head(&SHARES));
     let settings = [3, 10, 100].map(|nodes| [1_000, 100_000].map(|users| (nodes, users)));
@@ -26,7 +26,7 @@ pub fn print() {
     }
 }
 
-/// Three regions beside one building, in each design.
+/// Compares each three-region design with a single data center.
 pub fn print_regions() {
     println!("{}", head(&DESIGNS));
     let all = [Design::Direct, Design::LongLeases, Design::HomeNode, Design::Groups];
@@ -39,11 +39,11 @@ pub fn print_regions() {
     }
 }
 
-/// The last minute of an hour for which one of three regions is cut off.
+/// Measures the last minute of an hour during which one of three regions is cut off.
 pub fn print_cut_off() {
     println!(
         "{}",
-        head(&["design", "spent there", "spent elsewhere", "tokens missing in the ledger afterwards"])
+        head(&["design", "spent in the cut-off region", "spent elsewhere", "unrecorded tokens"])
     );
     let regions = Some(Regions { design: Design::Groups, cut_windows: 60 });
     let setting = Setting { nodes: 99, users: 100_000, rate: RATE, seed: SEED, regions };
@@ -55,25 +55,25 @@ pub fn print_cut_off() {
 const DESIGNS: [&str; 13] = [
     "nodes",
     "design",
-    "waited, of all",
+    "requests that waited",
     "wait p50 / p99, ms",
-    "over 170 ms, of all",
+    "waited over 170 ms",
     "tail: p50 / p99",
     "log: entries, kB / s",
-    "left at first refusal",
-    "at first final one",
-    "in the end",
-    "left at first refusal",
-    "at first final one",
-    "in the end",
+    "unused at first refusal",
+    "when reported exhausted",
+    "at window end",
+    "unused at first refusal",
+    "when reported exhausted",
+    "at window end",
 ];
 
-/// A design's row.
+/// Formats the row of one design.
 pub fn designs(setting: Setting, figures: &Figures) -> String {
     let Figures { steady, tail, organisation, users, .. } = figures;
     let mut cells = vec![
         setting.nodes.to_string(),
-        setting.regions.map_or("one building".to_owned(), |regions| format!("{:?}", regions.design)),
+        setting.regions.map_or("single region".to_owned(), |regions| format!("{:?}", regions.design)),
         percent(steady.waits_ms.len() as u64, steady.requests),
         format!("{} / {}", steady.wait_ms(50), steady.wait_ms(99)),
         percent(steady.waits_ms.iter().filter(|wait_ms| **wait_ms > 170).count() as u64, steady.requests),
@@ -92,17 +92,17 @@ const SHARES: [&str; 14] = [
     "admitted",
     "entries / admitted",
     "items / admitted",
-    "waited, of all",
-    "for the organisation's",
+    "requests that waited",
+    "for the organisation lease",
     "wait p50 / p99, ms",
-    "refused, of all",
-    "of them after asking",
-    "left at first refusal",
-    "at first final one",
-    "in the end",
+    "requests refused",
+    "of which after waiting",
+    "unused at first refusal",
+    "when reported exhausted",
+    "at window end",
 ];
 
-/// A setting's two rows.
+/// Formats a scenario's two rows: the steady phase and the tail.
 fn shares(setting: Setting, figures: &Figures) -> String {
     let Figures { steady, tail, organisation, users, .. } = figures;
     let phase = |name: &str, phase: &Phase| {
@@ -127,7 +127,7 @@ fn shares(setting: Setting, figures: &Figures) -> String {
     format!("{}\n{}", row(&first), row(&second))
 }
 
-/// Means over buckets.
+/// Formats the mean unused shares of `buckets`.
 fn left(whose: &str, buckets: &[Left]) -> Vec<String> {
     let mean = |shares: Vec<u64>| {
         if shares.is_empty() {
@@ -147,15 +147,15 @@ const GROWTH: [&str; 11] = [
     "admitted / s",
     "entries / s",
     "items / s",
-    "of the hot bucket",
-    "of that a node",
+    "for the hot bucket",
+    "for the hot bucket, per node",
     "needs",
     "wants",
     "reports",
     "closes",
 ];
 
-/// A setting's row: what happens in a second of the steady phase.
+/// Formats a scenario's row of per-second rates in the steady phase.
 fn growth(setting: Setting, figures: &Figures) -> String {
     let steady = &figures.steady;
     let items = &steady.items;

@@ -1,10 +1,10 @@
-//! What is really spent and held of each bucket, noted outside of wallets and ledger.
+//! The amounts actually spent and reserved in each bucket, tracked independently of the wallets and the ledger.
 
 use std::collections::BTreeMap;
 
 use super::figures::Left;
 
-/// One bucket.
+/// The actual state of one bucket.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Pot {
     limit: u64,
@@ -13,12 +13,12 @@ pub(super) struct Pot {
     left: Left,
 }
 
-/// How a request was refused.
+/// The kind of a refusal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Refusal {
-    /// Others hold what is left, or nobody knew in time.
+    /// The remainder is reserved by other requests, or the wait for a lease timed out.
     ForNow,
-    /// Nothing comes before the window ends.
+    /// The bucket is exhausted until the window ends.
     Final,
 }
 
@@ -27,7 +27,7 @@ impl Pot {
         Self { limit, ..Self::default() }
     }
 
-    /// Neither spent nor held.
+    /// The amount that is neither spent nor reserved.
     pub(super) const fn free(&self) -> u64 {
         self.limit - self.spent - self.held
     }
@@ -55,12 +55,12 @@ impl Pot {
         self.left.wrongly_refused += u64::from(self.free() >= need);
     }
 
-    /// Whether anything was refused for want of it.
+    /// Whether this bucket refused any request.
     pub(super) const fn was_refused(&self) -> bool {
         self.left.at_first_refusal.is_some()
     }
 
-    /// To be asked when nothing is held any more.
+    /// The unused amounts. Call this after all reservations are settled.
     pub(super) fn left(&self) -> Left {
         Left { in_the_end: self.share(self.free()), ..self.left }
     }
@@ -70,8 +70,8 @@ impl Pot {
     }
 }
 
-/// Which bucket: a window's number, and whose; None is the organisation's.
+/// A bucket's window index and user. `None` is the organisation's bucket.
 pub(super) type PotName = (u64, Option<u32>);
 
-/// All buckets that were ever taken from.
+/// All buckets that were used.
 pub(super) type Pots = BTreeMap<PotName, Pot>;

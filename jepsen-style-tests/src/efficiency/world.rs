@@ -1,4 +1,4 @@
-//! Nodes and clients, and what happens next.
+//! The event loop that drives nodes and clients.
 
 use std::sync::Arc;
 
@@ -19,11 +19,12 @@ use super::{Design, REGIONS, Setting, WINDOW_MS};
 use crate::sim::dice::Dice;
 use crate::sim::queue::Queue;
 
-/// Within this time the last requests have ended and were told, and within this more for each window that a region was cut off.
+/// The time for the last requests to end and be reported: a fixed part, and a part for each window before the measured
+/// one.
 const ENDING_MS: (u64, u64) = (30_000, 2_000);
-/// Nodes look after their wallets so often, and a millisecond after something became urgent.
+/// The interval at which nodes poll their wallets. An urgent wallet is also polled after 1 ms.
 const BEAT_MS: u64 = 10;
-/// Requests wait for a lease for at most so long.
+/// The maximum time that a request waits for a lease.
 const PATIENCE_MS: u64 = 250;
 
 pub(super) enum Event {
@@ -36,7 +37,7 @@ pub(super) enum Event {
     End(usize, Running),
 }
 
-/// See the file's purpose.
+/// The complete state of an efficiency run.
 pub(super) struct World {
     pub(super) setting: Setting,
     pub(super) now_ms: u64,
@@ -47,7 +48,7 @@ pub(super) struct World {
     nodes: Vec<Node>,
     pots: Pots,
     figures: Figures,
-    /// When a tenth of the measured window's limit was left.
+    /// The time at which only a tenth of the measured window's limit was left.
     tail_since_ms: Option<u64>,
 }
 
@@ -134,12 +135,12 @@ impl World {
         }
     }
 
-    /// All clocks agree: faults are the simulator's business.
+    /// All nodes share one clock. Clock faults are tested in `sim`.
     const fn clock(&self) -> NodeTime {
         NodeTime(1 + self.now_ms)
     }
 
-    /// As a gateway's: ten round trips more where the voters are far.
+    /// The admission timeout. As in the gateway, it is ten round trips longer when the voters are in different regions.
     fn patience_ms(&self) -> u64 {
         PATIENCE_MS + self.setting.regions.map_or(0, |_| 20 * FAR_MS)
     }
@@ -196,7 +197,7 @@ impl World {
         let organisation = (ORGANISATION, String::new(), self.setting.limit());
         [user, organisation].map(|(budget, key, limit): (BudgetId, String, u64)| {
             let name = BucketName { budget, key: Key(key.into()) };
-            // A first lease is a part of what a wallet takes for the limit.
+            // The wallet sizes its first lease as a fraction of this limit.
             let limit = if self.setting.design() == Design::LongLeases { 10 * limit } else { limit };
             let terms = Terms { unit: Unit::TotalTokens, enforcement: Enforcement::Strict, limit };
             self.nodes[request.node].wallet.allotment(&name, &terms).expect("fewer users than allotments")
@@ -220,7 +221,8 @@ impl World {
     }
 
     fn decide(&mut self, request: Request, since_ms: u64, result: Result<Hold, Refused>) {
-        // Who was let through pays now; who was refused had asked of the window that was current then.
+        // An admitted request is charged to the current window. A refusal counts for the window in which the request
+        // arrived.
         let window = if result.is_ok() { self.now_ms } else { since_ms } / WINDOW_MS;
         let names = [(window, Some(request.user)), (window, None)];
         let is_admitted = result.is_ok();
@@ -234,7 +236,7 @@ impl World {
             }
             Err(Refused { part, why }) => {
                 let refusal = if let Why::Exhausted { .. } = why { Refusal::Final } else { Refusal::ForNow };
-                // Who waited in vain is told the first part that it lacked, and may have lacked the one after it, too.
+                // A timeout reports only the first part that lacked a lease. The next part may have lacked one too.
                 let in_vain = refusal == Refusal::ForNow && self.now_ms - since_ms >= self.patience_ms();
                 let lacked = if in_vain { &names[part..] } else { &names[part..=part] };
                 let name =
@@ -284,7 +286,7 @@ impl World {
         self.pots.entry(name).or_insert_with(|| Pot::new(limit))
     }
 
-    /// Where things of that moment are counted.
+    /// The phase that contains `at_ms`, or `None` outside the measured window.
     pub(super) fn phase(&mut self, at_ms: u64) -> Option<&mut Phase> {
         if at_ms / WINDOW_MS != self.setting.measured() {
             return None;

@@ -1,14 +1,14 @@
-//! The quota's promises, tried in every state that can be reached: an exhaustive search over small worlds, in which nodes
-//! spend, crash and speak through a network that loses, repeats and reorders, and the ledger is the real one.
+//! A model check of the quota core: an exhaustive search of small clusters against the real ledger. Nodes spend and
+//! crash, and the network drops, duplicates and reorders messages.
 //!
 //! ```text
 //!  node ── batch ──▶ network ── any time, any order, any number of times ──▶ Ledger::apply
-//!    ◀── answer, or never ◀──────────────────────────────────────────────────────┘
+//!    ◀── response, or none ◀─────────────────────────────────────────────────────┘
 //! ```
 //!
-//! What the network holds it may deliver at any time and again; what it never delivers is lost. A recall is not told apart
-//! from a node that gives back by itself, which it may do at any time. A batch is never merged with those of others: one
-//! entry of the log with many batches is the same as many entries with one stamp.
+//! The network may deliver a batch at any time and repeatedly; a batch that is never delivered is lost. Recalls are not
+//! modelled separately, because a node may return part of a lease at any time. Batches are never merged, because one
+//! log entry with many batches is equivalent to many entries with the same timestamp.
 
 mod node;
 mod promises;
@@ -31,60 +31,60 @@ pub use self::promises::LIMITS_HOLD;
 pub use self::scopes::{Copies, Journals, Scope};
 pub use self::world::{World, Wrong};
 
-/// The model: a scope, and a guard that is taken away.
+/// The model to check.
 pub struct Quota {
-    /// What is explored.
+    /// The bounds of the search.
     pub scope: Scope,
-    /// What is planted.
+    /// The planted fault, if any.
     pub fault: Option<Fault>,
 }
 
-/// A state. It is another one exactly when its bytes differ.
+/// A model state. Two states are equal exactly when their serialized bytes are equal.
 #[derive(Clone)]
 pub struct State {
     pub(crate) world: Arc<World>,
     bytes: Arc<[u8]>,
 }
 
-/// One thing that happens. Numbers are places in lists of the world.
+/// A state transition. A `usize` is an index into the nodes, the network, or a node's responses or leases.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
     /// A node sends a batch.
     Send(usize, Say),
-    /// The network delivers a batch, which the leader stamps.
+    /// The network delivers a batch, and the leader timestamps it.
     Deliver(usize, Stamp),
-    /// A node hears an answer.
+    /// A node receives a response.
     Hear(usize, usize),
-    /// A node reserves some of a lease for a request.
+    /// A node reserves part of a lease for a request.
     Start(usize, usize),
-    /// The answer to the request that reserved some of a lease gets longer: it reserves more.
+    /// A request extends its reservation because its response grows.
     Grow(usize, usize),
-    /// The request that reserved some of a lease ends, and did cost so much.
+    /// A request ends with the given cost.
     Finish(usize, usize, Amount),
-    /// The leader's clock goes on.
+    /// The leader's clock advances.
     Advance,
-    /// The leader says so.
+    /// The leader commits its current time.
     Tick,
-    /// A process ends without a word.
+    /// A process crashes.
     Crash(usize),
-    /// The next process of a node begins.
+    /// A node's process restarts.
     Restart(usize),
-    /// It settles what its predecessor left, one step.
+    /// A restarted node performs one step of settling its previous session.
     Settle(usize),
-    /// It has no journal to do so.
+    /// A restarted node has lost its journal and forfeits its previous session.
     Forfeit(usize),
-    /// An operator gives a node up.
+    /// An operator tells the cluster to forget a node.
     Forget(usize),
     /// An operator changes the limit.
     Limit(Amount),
 }
 
-/// By whose clock a command is stamped.
+/// The clock that timestamps a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stamp {
-    /// The leader's.
+    /// The current leader's clock.
     Now,
-    /// A new leader's, whose clock is a moment behind.
+    /// The clock of a new leader, which is one step behind.
     Behind,
 }
 
@@ -123,7 +123,7 @@ impl Model for Quota {
             return;
         }
         for (index, node) in world.nodes.iter().enumerate() {
-            // Nodes are alike: the second one begins after the first.
+            // Symmetry reduction: a node acts only after the previous node has started.
             let before = index.checked_sub(1).map(|before| &world.nodes[before]);
             if before.is_none_or(has_begun) {
                 self.of_node(world, index, node, actions);

@@ -1,6 +1,6 @@
-//! A node as small as it can be and still keep the wallet's rules: grants are installed by their maximum, what goes back is
-//! deducted before it is said, one batch is under way at a time and is never changed. It keeps no clock: it spends a
-//! lease for as long as it likes, since no promise about spend may rest on when it stops.
+//! A minimal node that follows the wallet's rules: it keeps the highest grant it has seen, deducts a returned amount
+//! before reporting it, and has at most one batch in flight, which never changes. The node has no clock and may spend a
+//! lease at any time, because no spending guarantee may depend on when a node stops.
 
 use serde::Serialize;
 use tollgate_ratelimit::budget::{BucketName, BudgetId, Key};
@@ -14,7 +14,7 @@ use tollgate_ratelimit::{Row, RowKey, Usage};
 
 use super::world::{WINDOW_MS, Wrong};
 
-/// A node: at most one run of its process, and what an earlier one left in its journal.
+/// A node: its running process, if any, and the journal that a crashed process left.
 #[derive(Clone, Default, Serialize)]
 pub(super) struct Node {
     pub(super) incarnation: u64,
@@ -27,26 +27,26 @@ pub(super) struct Node {
 pub(super) struct Run {
     pub(super) session: SessionId,
     pub(super) sequence: u64,
-    /// Sent and not yet answered.
+    /// The batch that awaits a response.
     pub(super) flight: Option<Batch>,
-    /// Answers to it that the network has.
+    /// Responses to that batch that the network can deliver.
     pub(super) replies: Vec<Answer>,
     pub(super) leases: Vec<Held>,
-    /// Finished and in no batch yet.
+    /// Finished requests that are not in a batch yet.
     pub(super) rows: Tally,
 }
 
-/// A run that has ended, as its journal knows it.
+/// The journal of a crashed run.
 #[derive(Clone, Serialize)]
 pub(super) struct Journal {
     pub(super) run: Run,
-    /// The last batch that the ledger had applied when the next run began.
+    /// The last batch that the ledger had applied when the next run started.
     pub(super) applied: Option<u64>,
-    /// Whether the batch that was under way is out of doubt.
+    /// Whether the batch that was in flight has been resent.
     pub(super) resent: bool,
 }
 
-/// Requests and what they cost.
+/// A number of requests and their total cost.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub(super) struct Tally {
     pub(super) requests: u64,
@@ -57,19 +57,19 @@ pub(super) struct Tally {
 #[derive(Clone, Copy, Serialize)]
 pub(super) struct Held {
     pub(super) id: LeaseId,
-    /// The number of its window.
+    /// The index of the lease's window.
     pub(super) window: usize,
     pub(super) granted: Amount,
     pub(super) totals: Totals,
-    /// Reserved for a request that runs.
+    /// The amount reserved for the in-flight request.
     pub(super) reserved: Amount,
-    /// The part of it that came while its answer did.
+    /// The part of `reserved` that was added while the response streamed.
     pub(super) grown: Amount,
-    /// What the ledger has confirmed.
+    /// The totals that the ledger has confirmed.
     pub(super) told: Totals,
 }
 
-/// What is reported of a lease.
+/// The cumulative amounts that a node reports for a lease.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub(super) struct Totals {
     pub(super) settled: Amount,
@@ -77,33 +77,33 @@ pub(super) struct Totals {
     pub(super) returned: Amount,
 }
 
-/// What a batch is for. Every batch tells all totals that are news, too.
+/// The purpose of a batch. Every batch also reports all totals that have changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Say {
-    /// Totals alone.
+    /// Only reports totals.
     Report,
-    /// More, of the window that is current.
+    /// Requests a lease in the current window.
     Ask,
-    /// More, of the newest lease.
+    /// Requests more for the newest lease.
     TopUp,
-    /// Some of the window after the current one.
+    /// Requests a lease in the next window.
     Prefetch,
-    /// All that is not reserved goes back.
+    /// Returns everything that is not reserved.
     Return,
-    /// Leases with nothing reserved are ended.
+    /// Closes the leases that have no reservation.
     Close,
 }
 
-/// What is asked for.
+/// The size of a lease request.
 #[derive(Clone, Copy, Debug)]
 pub struct Ask {
-    /// The wish.
+    /// The preferred amount.
     pub want: Amount,
-    /// The least that helps.
+    /// The minimum useful amount.
     pub need: Amount,
 }
 
-/// The one bucket that everybody spends from.
+/// The single bucket from which all nodes spend.
 pub(super) fn bucket() -> BucketName {
     BucketName { budget: BudgetId(1), key: Key::default() }
 }
@@ -138,7 +138,7 @@ impl Held {
         }
     }
 
-    /// What may be reserved. Nothing rather than less than nothing: a planted fault may have spent what was returned.
+    /// The amount that can be reserved. Saturates at 0, because a planted fault may spend an amount that was returned.
     pub(super) fn avail(&self) -> Amount {
         self.granted.saturating_sub(self.totals.returned + self.totals.settled + self.reserved)
     }
@@ -147,7 +147,7 @@ impl Held {
         self.reserved += hold.min(self.avail());
     }
 
-    /// Reserves more for the request that runs.
+    /// Extends the reservation of the in-flight request.
     pub(super) fn grow(&mut self, more: Amount, fault: Option<Fault>) {
         let more = more.min(self.avail());
         self.reserved += more;
@@ -157,7 +157,7 @@ impl Held {
         }
     }
 
-    /// Pays from what was reserved, then from what is left, then with a debt. Gives the debt.
+    /// Pays `cost` from the reservation, then from the rest of the lease. Returns the unpaid overrun.
     pub(super) fn finish(&mut self, cost: Amount) -> Amount {
         let paid = cost.min(self.reserved + self.avail());
         (self.reserved, self.grown) = (0, 0);
@@ -184,13 +184,13 @@ impl Run {
         }
     }
 
-    /// Nothing is under way and everything was told.
+    /// Whether nothing is in flight and everything has been reported.
     pub(super) fn quiet(&self) -> bool {
         let told = |lease: &Held| lease.reserved == 0 && lease.told == lease.totals;
         self.flight.is_none() && self.rows.requests == 0 && self.leases.iter().all(told)
     }
 
-    /// Whether there is a reason for such a batch.
+    /// Whether the run has a reason to send a batch of this kind.
     pub(super) fn wants(&self, say: Say, window: usize) -> bool {
         let dry = self.leases.iter().all(|lease| lease.avail() == 0);
         let newest = self.leases.iter().map(|lease| lease.window).max();
@@ -207,7 +207,7 @@ impl Run {
             }
     }
 
-    /// The next batch, which is under way from now on.
+    /// Builds the next batch and marks it as in flight.
     pub(super) fn send(&mut self, say: Say, ask: Ask, fault: Option<Fault>) -> Batch {
         let mut items = Vec::new();
         let newest = self.leases.len().saturating_sub(1);
@@ -250,7 +250,7 @@ impl Run {
         batch
     }
 
-    /// Takes an answer in. Says whether the session goes on.
+    /// Applies a response. Returns whether the session is still open.
     pub(super) fn hear(&mut self, answer: &Answer) -> Result<bool, Wrong> {
         let Some(batch) = self.flight.take() else { return Ok(true) };
         self.replies.clear();
@@ -286,22 +286,22 @@ impl Run {
         Ok(())
     }
 
-    /// What requests that run may have cost when the process is gone: all that was reserved.
+    /// The window and maximum cost of each in-flight request. After a crash, the full reservation counts as spent.
     pub(super) fn unknown(&self) -> impl Iterator<Item = (usize, Amount)> {
         self.leases.iter().filter(|lease| lease.reserved > 0).map(|lease| (lease.window, lease.reserved))
     }
 }
 
 impl Journal {
-    /// The rows of the batch that was under way, under its own number: whichever of the two arrives first, they are
-    /// booked once.
+    /// Rebuilds the in-flight batch with only its rows. It keeps its sequence number, so the rows are recorded once,
+    /// whichever copy arrives first.
     pub(super) fn resend(&self) -> Option<Batch> {
         let due = self.applied? + 1;
         let flight = self.run.flight.as_ref().filter(|flight| flight.sequence == due)?;
         Some(Batch { items: Vec::new(), ..flight.clone() })
     }
 
-    /// The last words of the run: what was reserved counts as spent, everything else goes back.
+    /// The final batch of a crashed run: reservations count as spent, and the rest of each lease is returned.
     pub(super) fn last_words(&self, left: &Unfinished, fault: Option<Fault>) -> Batch {
         let mut tally = self.run.rows;
         let mut items = Vec::new();

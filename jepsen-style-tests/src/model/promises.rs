@@ -1,4 +1,5 @@
-//! What is checked in every state that can be reached. The model knows what was truly spent; the ledger does not.
+//! The properties that are checked in every reachable state. They compare the ledger with the actual spend, which only
+//! the model knows.
 
 use stateright::Property;
 use tollgate_ratelimit::Ledger;
@@ -10,43 +11,43 @@ use super::node::{Held, Node, Run, Tally, Totals};
 use super::world::{WINDOW_MS, WINDOWS, World, Wrong};
 use super::{Quota, State};
 
-/// The promise that the others serve.
+/// The main safety property. The other properties support it.
 pub const LIMITS_HOLD: &str = "no window is spent beyond its limit";
 
-/// The promises, and some proofs that they were put to a test.
+/// The safety properties, and reachability properties that prove that the search covers the relevant states.
 pub(super) fn properties() -> Vec<Property<Quota>> {
     vec![
         Property::always(LIMITS_HOLD, |_, state: &State| within_limits(&state.world)),
-        Property::always("the ledger keeps its own promises", |_, state: &State| {
+        Property::always("the ledger's invariants hold", |_, state: &State| {
             state.world.wrong != Some(Wrong::Stopped) && state.world.ledger.check().is_ok()
         }),
         Property::always("value is conserved", |_, state: &State| conserved(&state.world)),
-        Property::always("the ledger knows no more than what happened", |_, state: &State| {
+        Property::always("the ledger records only what happened", |_, state: &State| {
             no_more(&state.world)
         }),
         Property::always("a batch counts once", |_, state: &State| {
             state.world.wrong != Some(Wrong::Reapplied)
         }),
-        Property::always("honest nodes are believed", |_, state: &State| {
+        Property::always("valid batches are accepted", |_, state: &State| {
             state.world.wrong != Some(Wrong::Disbelieved)
         }),
-        Property::always("a lease is of the window that is current", |_, state: &State| {
+        Property::always("a lease belongs to the current window", |_, state: &State| {
             state.world.wrong != Some(Wrong::Window)
         }),
         Property::always("cluster time never runs backwards", |_, state: &State| {
             state.world.wrong != Some(Wrong::Backwards)
         }),
-        Property::always("once all is told, ledger and truth are equal", |_, state: &State| {
+        Property::always("at rest, the ledger matches the actual spend", |_, state: &State| {
             !quiet(&state.world) || equal(&state.world)
         }),
-        Property::always("once all is told, only live leases hold anything", |_, state: &State| {
+        Property::always("at rest, every lease has a live holder", |_, state: &State| {
             !quiet(&state.world) || nothing_stranded(&state.world)
         }),
-        Property::sometimes("a whole limit is spent and told", |_, state: &State| {
+        Property::sometimes("a full limit is spent and reported", |_, state: &State| {
             let truth = &state.world.truth;
             quiet(&state.world) && truth.spent.iter().zip(&truth.highest).any(|(spent, limit)| spent >= limit)
         }),
-        Property::sometimes("all that the scope allows has happened", |quota: &Quota, state: &State| {
+        Property::sometimes("every event in the scope has occurred", |quota: &Quota, state: &State| {
             let (scope, world) = (&quota.scope, &state.world);
             let spare = &world.spare;
             let truth = &world.truth;
@@ -63,7 +64,7 @@ fn runs(world: &World) -> impl Iterator<Item = &Run> {
     world.nodes.iter().filter_map(|node| node.run.as_ref())
 }
 
-/// What runs reserve counts, too: nothing can stop it from being spent.
+/// Open reservations count too, because nothing can prevent them from being spent.
 fn within_limits(world: &World) -> bool {
     let mut used = world.truth.spent;
     for (window, held) in runs(world).flat_map(Run::unknown) {
@@ -96,7 +97,7 @@ fn holder<'a>(world: &'a World, lease: &LeaseView) -> Option<&'a Held> {
     run.leases.iter().find(|held| held.id == lease.record.lease)
 }
 
-/// Nothing is booked that was not spent or given back before, and no node holds a grant that was not made.
+/// The ledger records only amounts that were actually spent or returned, and no node holds more than it was granted.
 fn no_more(world: &World) -> bool {
     let buckets = world.ledger.buckets().all(|bucket| {
         let window = usize::try_from(bucket.window.start.0 / WINDOW_MS).unwrap_or(usize::MAX);
@@ -122,7 +123,7 @@ fn booked(world: &World) -> Tally {
     sum
 }
 
-/// Every node runs, has told everything and was answered, and has no earlier run to settle.
+/// Every node is running, has had all its usage confirmed, and has no earlier run to settle.
 pub(super) fn quiet(world: &World) -> bool {
     let told = |node: &Node| node.journal.is_none() && node.run.as_ref().is_some_and(Run::quiet);
     world.nodes.iter().all(told)

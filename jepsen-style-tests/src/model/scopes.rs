@@ -1,4 +1,4 @@
-//! What is explored: each scope is small enough to be searched whole, and big in another direction.
+//! The scopes of the model check. Each is small enough for an exhaustive search and stresses a different behavior.
 
 use tollgate_ratelimit::unit::Amount;
 
@@ -7,61 +7,61 @@ use super::node::{Ask, Say};
 /// The bounds of a search.
 #[derive(Clone, Copy, Debug)]
 pub struct Scope {
-    /// Nodes.
+    /// The number of nodes.
     pub nodes: usize,
-    /// The limit at first.
+    /// The initial limit.
     pub limit: Amount,
-    /// What it is changed to, in this order.
+    /// Later limits, in the order in which an operator sets them.
     pub limits: &'static [Amount],
-    /// What the leader's clock shows, one after the other. A window is a minute; who is silent for 32 s is fenced.
+    /// The successive values of the leader's clock. A window lasts a minute; a node that is silent for 32 s is fenced.
     pub moments_ms: &'static [u64],
-    /// Whether a leader's clock may be a moment behind.
+    /// Whether a leader's clock may be one step behind.
     pub late_stamps: bool,
-    /// How late a batch may arrive again.
+    /// How late a duplicate batch may arrive.
     pub copies: Copies,
-    /// The batches that a run may send.
+    /// The maximum number of batches per run.
     pub batches: u64,
-    /// What they are for.
+    /// The kinds of batch that a node may send.
     pub says: &'static [Say],
-    /// What is asked for.
+    /// The size of each lease request.
     pub ask: Ask,
-    /// What a request reserves.
+    /// The amount that a request reserves.
     pub hold: Amount,
-    /// Whether more is reserved while an answer comes.
+    /// Whether a reservation may be extended while the response streams.
     pub grows: bool,
-    /// What requests cost.
+    /// The possible costs of a request.
     pub costs: &'static [Amount],
     /// Whether a request may cost more than it reserved.
     pub overruns: bool,
-    /// Processes that end without a word.
+    /// The maximum number of crashes.
     pub crashes: usize,
-    /// What becomes of their journals.
+    /// What happens to the journal in a crash.
     pub journals: Journals,
-    /// Nodes that an operator gives up.
+    /// The maximum number of nodes that an operator forgets.
     pub forgotten: usize,
 }
 
-/// How late a batch may arrive again.
+/// How late a duplicate batch may arrive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Copies {
-    /// Until its answer is heard.
+    /// Until the node receives the batch's response.
     BeforeTheAnswer,
-    /// Also after that, until the next one's answer is.
+    /// Until the node receives the next batch's response.
     Late,
 }
 
-/// What becomes of the journal of a process that ended without a word.
+/// What happens to the journal of a crashed process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Journals {
-    /// The next process has it.
+    /// The journal survives.
     Kept,
-    /// Nobody has it.
+    /// The journal is lost.
     Lost,
-    /// One of the two.
+    /// Both cases are explored.
     Either,
 }
 
-/// What the others differ from: two nodes in one window, whose leases are reported and ended.
+/// The base of all scopes: two nodes that acquire, report and close leases in one window.
 const SMALL: Scope = Scope {
     nodes: 2,
     limit: 2,
@@ -81,10 +81,10 @@ const SMALL: Scope = Scope {
     forgotten: 0,
 };
 
-/// Three nodes share one bucket, and the last one is short.
+/// Three nodes share a bucket that is too small for all of them.
 pub const SHARING: Scope = Scope { nodes: 3, says: &[Say::Ask, Say::Close], ..SMALL };
 
-/// Three nodes share more, in larger parts.
+/// Three nodes share a limit of six, with larger leases and requests.
 pub const SIXES: Scope = Scope {
     nodes: 3,
     limit: 6,
@@ -95,7 +95,7 @@ pub const SIXES: Scope = Scope {
     ..SMALL
 };
 
-/// What one gives back, told to do so or not, another takes.
+/// One node returns an amount, recalled or not, and another node leases it.
 pub const RECALL: Scope = Scope {
     copies: Copies::Late,
     batches: 3,
@@ -103,7 +103,7 @@ pub const RECALL: Scope = Scope {
     ..SMALL
 };
 
-/// A second window begins while leases of the first are out, under leaders whose clocks differ.
+/// A second window starts while leases of the first are outstanding, and the leaders' clocks differ.
 pub const ROLL_OVER: Scope = Scope {
     limit: 1,
     moments_ms: &[50_000, 60_000],
@@ -113,7 +113,7 @@ pub const ROLL_OVER: Scope = Scope {
     ..SMALL
 };
 
-/// Leases of the second window are had before it begins.
+/// A node acquires leases for the second window before it starts.
 pub const PREFETCH: Scope = Scope {
     nodes: 1,
     moments_ms: &[55_000, 60_000],
@@ -122,26 +122,26 @@ pub const PREFETCH: Scope = Scope {
     ..SMALL
 };
 
-/// A process ends without a word; the next one has its journal.
+/// A process crashes and restarts with its journal.
 pub const CRASH: Scope = Scope { crashes: 1, says: &[Say::Ask, Say::Close], ..SMALL };
 
-/// The same, with the journal lost.
+/// Like `CRASH`, but the journal is lost.
 pub const AMNESIA: Scope = Scope { journals: Journals::Lost, ..CRASH };
 
-/// Who is silent is fenced, and comes back.
+/// A silent node is fenced and then returns.
 pub const FENCE: Scope =
     Scope { moments_ms: &[0, 32_000], says: &[Say::Ask, Say::Return], batches: 3, ..SMALL };
 
-/// The limit goes down below what is out, and up again.
+/// The limit is lowered below the outstanding leases and raised again.
 pub const LIMITS: Scope = Scope { limits: &[1, 2], says: &[Say::Ask, Say::Return, Say::Close], ..SMALL };
 
-/// An operator gives up a node that is alive.
+/// An operator forgets a node that is still alive.
 pub const FORGOTTEN: Scope = Scope { forgotten: 1, ..SMALL };
 
-/// Requests cost more than they reserved; the next window pays.
+/// Requests cost more than they reserved, and the next window pays the difference.
 pub const OVERRUN: Scope = Scope { moments_ms: &[50_000, 60_000], costs: &[1, 3], overruns: true, ..SMALL };
 
-/// Nobody knows how long answers get: holds grow, and others ask for the same.
+/// Reservations grow with their responses while another node competes for the budget.
 pub const GROWING: Scope = Scope {
     limit: 4,
     grows: true,
@@ -151,17 +151,17 @@ pub const GROWING: Scope = Scope {
     ..SMALL
 };
 
-/// A process ends without a word while its answers grow.
+/// A process crashes while its reservations grow.
 pub const GROWING_CRASH: Scope = Scope { nodes: 1, crashes: 1, ..GROWING };
 
-/// The same, and others ask for what it held.
+/// Like `GROWING_CRASH`, with a second node that competes for the budget.
 pub const LARGE_GROWING: Scope = Scope { crashes: 1, ..GROWING };
 
-/// Three nodes and a limit of six, of which parts come back.
+/// Three nodes share a limit of six and return parts of their leases.
 pub const LARGE_SHARING: Scope =
     Scope { costs: &[1, 2], says: &[Say::Ask, Say::Return, Say::Close], ..SIXES };
 
-/// Crashes, journals kept or lost, and silence that lasts over a roll-over: nodes are fenced as the window ends.
+/// A crash that keeps or loses the journal, and silence across a rollover: nodes are fenced as the window ends.
 pub const LARGE_CRASH: Scope = Scope {
     limit: 1,
     moments_ms: &[28_000, 60_000],

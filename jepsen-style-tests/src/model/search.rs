@@ -1,4 +1,4 @@
-//! One search through a scope, and what it found.
+//! Runs the model checker on a scope and collects the results.
 
 use std::time::{Duration, Instant};
 
@@ -7,48 +7,48 @@ use tollgate_ratelimit::fault::Fault;
 
 use super::{Action, Quota, Scope};
 
-/// What a search found, and what it took.
+/// The result and cost of a search.
 pub struct Search {
-    /// Broken promises, and examples of what should be possible.
+    /// Property violations, and examples of the reachability properties.
     pub found: Vec<Found>,
-    /// Examples that there should be.
+    /// The number of reachability properties, each of which needs an example.
     pub examples: usize,
-    /// Different states.
+    /// The number of distinct states.
     pub states: usize,
-    /// How long it took.
+    /// The duration of the search.
     pub took: Duration,
 }
 
-/// A state that shows something.
+/// A state that violates a property or is an example of one.
 pub struct Found {
-    /// What it shows.
+    /// The name of the property.
     pub promise: &'static str,
-    /// Which of the two it is.
+    /// Whether this is a violation or an example.
     pub kind: Kind,
-    /// How to get there.
+    /// The actions that lead to the state.
     pub steps: Vec<Action>,
 }
 
-/// What a found state is.
+/// The kind of a discovery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// A promise that is broken.
+    /// A safety property is violated.
     Broken,
-    /// An example of what should be possible.
+    /// A reachability property is satisfied.
     Example,
 }
 
 /// Searches the whole scope.
 pub fn exhaust(scope: Scope) -> Search {
-    // Depth first takes a fraction of the memory; the ways that it finds are long.
+    // Depth-first search needs far less memory, but finds long paths.
     told(Quota { scope, fault: None }.checker().spawn_dfs())
 }
 
-/// Searches until a promise is broken, in ever more steps up to `most_steps`, so that no shorter way exists.
+/// Finds a shortest path to any violation, by iterative deepening up to `max_steps`.
 pub fn break_with(fault: Fault, scope: Scope, most_steps: usize) -> Option<Search> {
     (1..=most_steps).find_map(|steps| {
         let checker = Quota { scope, fault: Some(fault) }.checker();
-        // The checker counts states, the first of them as 1, and does not look at the one that it stops at.
+        // The checker's depth counts states from 1, and it does not check the states at the maximum depth.
         let checker = checker.finish_when(HasDiscoveries::AnyFailures).target_max_depth(steps + 2);
         let mut search = told(checker.spawn_bfs());
         search.found.retain(|one| one.kind == Kind::Broken);
@@ -56,7 +56,7 @@ pub fn break_with(fault: Fault, scope: Scope, most_steps: usize) -> Option<Searc
     })
 }
 
-/// Searches until one promise is broken, whatever others are on the way.
+/// Searches until `property` is violated, ignoring violations of other properties.
 pub fn break_promise(fault: Fault, scope: Scope, promise: &'static str) -> Search {
     let until = HasDiscoveries::AllOf([promise].into());
     let mut search = told(Quota { scope, fault: Some(fault) }.checker().finish_when(until).spawn_bfs());
@@ -64,7 +64,7 @@ pub fn break_promise(fault: Fault, scope: Scope, promise: &'static str) -> Searc
     search
 }
 
-/// Runs a search to its end, on one thread.
+/// Runs a search to completion on one thread.
 fn told(checker: impl Checker<Quota>) -> Search {
     let begun = Instant::now();
     let checker = checker.join();

@@ -1,5 +1,4 @@
-//! Everything there is at one moment: the ledger, its nodes, what the network still holds, and the truth about spend that
-//! only the model knows.
+//! The state of the model: the ledger, the nodes, the batches in the network, and the actual spend.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -19,42 +18,42 @@ use tollgate_ratelimit::{Command, Ledger};
 use super::node::{Journal, Node, Run, Tally};
 use super::scopes::Copies;
 
-/// The budget starts again each minute.
+/// The length of the budget's window.
 pub(super) const WINDOW_MS: u64 = 60_000;
-/// Windows that are told apart.
+/// The number of windows that the model distinguishes.
 pub(super) const WINDOWS: usize = 2;
 
-/// Everything there is.
+/// The complete state of the model.
 #[derive(Clone, Serialize)]
 pub struct World {
     #[serde(serialize_with = "as_snapshot")]
     pub(super) ledger: Arc<Ledger>,
     pub(super) nodes: Vec<Node>,
-    /// Batches that may be delivered, again and in any order. One that never is was lost.
+    /// Batches that may be delivered repeatedly and in any order. A batch that is never delivered is lost.
     pub(super) network: Vec<Batch>,
     pub(super) truth: Truth,
-    /// Where in the list of moments the leader's clock is.
+    /// The leader's clock, as an index into `Scope::times_ms`.
     pub(super) clock: usize,
     pub(super) spare: Spare,
     pub(super) wrong: Option<Wrong>,
 }
 
-/// What was really spent, and what was promised.
+/// The actual spend and the limits that applied.
 #[derive(Clone, Serialize)]
 pub(super) struct Truth {
-    /// By window, spend of lost runs included.
+    /// Spend per window, including the open reservations of crashed runs.
     pub(super) spent: [Amount; WINDOWS],
-    /// The part of it for which nobody held enough.
+    /// The part of `spent` that no lease covered.
     pub(super) overran: [Amount; WINDOWS],
     /// The highest limit that was in force in each window.
     pub(super) highest: [Amount; WINDOWS],
     pub(super) limit: Amount,
     pub(super) finished: Tally,
-    /// A session was closed without its last words: the ledger may know less, and counts more as spent.
+    /// A session was closed without a final batch, so the ledger may lack rows and count too much as spent.
     pub(super) forfeited: bool,
 }
 
-/// How often the rare things have happened.
+/// How often each bounded event has occurred.
 #[derive(Clone, Copy, Default, Serialize)]
 pub(super) struct Spare {
     pub(super) crashes: usize,
@@ -62,22 +61,22 @@ pub(super) struct Spare {
     pub(super) limits: usize,
 }
 
-/// What no state should ever show and no state by itself can show.
+/// A violation that is visible only during a transition, and is therefore stored in the state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub enum Wrong {
-    /// The ledger's own assertions stopped it.
+    /// An assertion in the ledger failed.
     Stopped,
-    /// A batch that was applied before changed something.
+    /// A duplicate batch changed the ledger.
     Reapplied,
-    /// The ledger refused what an honest node said.
+    /// The ledger rejected a valid batch.
     Disbelieved,
-    /// What was asked of the current window came from another.
+    /// A request for the current window got a lease in another window.
     Window,
     /// Cluster time ran backwards.
     Backwards,
 }
 
-/// The one budget.
+/// The command that sets the model's only budget.
 pub(super) fn budget(limit: Amount) -> Command {
     Command::SetBudget(Box::new(Budget {
         name: "b".to_owned(),
@@ -96,7 +95,7 @@ pub(super) fn budget(limit: Amount) -> Command {
 }
 
 impl World {
-    /// A budget, and nodes that have just started.
+    /// Creates the budget and starts the nodes.
     pub(super) fn new(nodes: usize, limit: Amount, at: Timestamp) -> Self {
         let mut world = Self {
             ledger: Arc::new(Ledger::new(0)),
@@ -121,7 +120,7 @@ impl World {
         world
     }
 
-    /// Applies a command as the log would, with a guard taken away if a fault is planted.
+    /// Applies a command to the ledger, with `fault` planted if it is given.
     pub(super) fn apply(&mut self, command: &Command, at: Timestamp, fault: Option<Fault>) -> Outcome {
         let before = self.ledger.now();
         let ledger = Arc::make_mut(&mut self.ledger);
@@ -142,7 +141,7 @@ impl World {
         self.ledger.sessions().find(|(id, ..)| *id == session).map(|(_, _, _, sequence, _)| sequence)
     }
 
-    /// Applies a batch. One that the ledger has seen may change nothing but the time; one of a forgotten node closes its session.
+    /// Applies a batch. A duplicate may change nothing but the time; a batch from a forgotten node closes its session.
     pub(super) fn tell(&mut self, batch: &Batch, at: Timestamp, fault: Option<Fault>) -> Option<Answer> {
         let known = self.last_sequence(batch.session).is_none_or(|last| batch.sequence <= last);
         let untouched = known.then(|| {
@@ -170,7 +169,7 @@ impl World {
         snapshot(&self.ledger)
     }
 
-    /// The network delivers a batch; what is answered can be heard by who waits for it.
+    /// Delivers a batch to the ledger and queues the response for the run that awaits it.
     pub(super) fn deliver(&mut self, index: usize, at: Timestamp, fault: Option<Fault>) {
         let batch = self.network[index].clone();
         let Some(answer) = self.tell(&batch, at, fault) else { return };
@@ -186,8 +185,8 @@ impl World {
         }
     }
 
-    /// A node takes in an answer. Batches before the one that it answers are out of the network then, and so is that one
-    /// where there are no late copies.
+    /// Delivers a response to a node. This removes the node's earlier batches from the network, and also the answered
+    /// batch unless late duplicates are enabled.
     pub(super) fn hear(&mut self, node: usize, reply: usize, copies: Copies) {
         let Some(run) = self.nodes[node].run.as_mut() else { return };
         let answer = run.replies[reply].clone();
@@ -206,7 +205,7 @@ impl World {
         }
     }
 
-    /// A request ends: now its cost is true.
+    /// Ends a request and records its actual cost.
     pub(super) fn finish(&mut self, node: usize, lease: usize, cost: Amount) {
         let Some(run) = self.nodes[node].run.as_mut() else { return };
         let one = Tally { requests: 1, cost };
@@ -218,7 +217,7 @@ impl World {
         self.truth.finished.add(one);
     }
 
-    /// The process is gone, and with it what it knew; its journal is not. Requests that ran may have cost all they held.
+    /// Crashes a process and keeps its journal. In-flight requests count as having cost their full reservation.
     pub(super) fn crash(&mut self, node: usize) {
         self.spare.crashes += 1;
         self.count_unknown(node);
@@ -236,7 +235,7 @@ impl World {
         }
     }
 
-    /// The next run of a node opens a session, and learns what earlier ones left.
+    /// Opens a session for a node's next run, which learns about its unfinished sessions.
     pub(super) fn restart(&mut self, node: usize, at: Timestamp, fault: Option<Fault>) {
         self.nodes[node].incarnation += 1;
         if let Some((session, earlier)) = self.open(node, at, fault) {
@@ -246,7 +245,7 @@ impl World {
                 let left = earlier.iter().find(|left| left.session == journal.run.session);
                 match left {
                     Some(left) => journal.applied = Some(left.last_sequence),
-                    None => node.journal = None, // Closed meanwhile, by an operator.
+                    None => node.journal = None, // An operator has closed the session.
                 }
             }
         }
@@ -266,7 +265,8 @@ impl World {
         }
     }
 
-    /// The next step of settling what an earlier run left: first what was under way, then the last words and the end.
+    /// Performs the next step of crash recovery: first resends the in-flight batch, then sends the final batch and
+    /// closes the session.
     pub(super) fn settle(&mut self, node: usize, at: Timestamp, fault: Option<Fault>) {
         let Some(journal) = self.nodes[node].journal.clone() else { return };
         let resend = journal.resend().filter(|_| !journal.resent && fault != Some(Fault::RowsSentTwice));
@@ -286,7 +286,7 @@ impl World {
         self.nodes[node].journal = None;
     }
 
-    /// The journal is lost: the earlier run is closed as it stands.
+    /// Closes the previous session without a final batch, because its journal is lost.
     pub(super) fn forfeit(&mut self, node: usize, at: Timestamp, fault: Option<Fault>) {
         self.truth.forfeited = true;
         if let Some(journal) = self.nodes[node].journal.take() {
@@ -294,14 +294,14 @@ impl World {
         }
     }
 
-    /// An operator gives a node up, rightly or not.
+    /// Forgets a node, whether or not it is still alive.
     pub(super) fn forget(&mut self, node: usize, at: Timestamp, fault: Option<Fault>) {
         self.spare.forgotten += 1;
         self.truth.forfeited = true;
         self.apply(&Command::ForgetNode { node: NodeId(node as u64) }, at, fault);
     }
 
-    /// A new limit holds for the window that is current, and for those to come.
+    /// Sets the limit for the current window and all later ones.
     pub(super) fn limit(&mut self, limit: Amount, at: Timestamp, fault: Option<Fault>) {
         self.spare.limits += 1;
         self.apply(&budget(limit), at, fault);
@@ -312,17 +312,17 @@ impl World {
         }
     }
 
-    /// The number of the window that is current in cluster time.
+    /// The index of the current window in cluster time.
     pub(super) fn window(&self) -> usize {
         usize::try_from(self.ledger.now().0 / WINDOW_MS).map_or(WINDOWS - 1, |window| window.min(WINDOWS - 1))
     }
 }
 
-/// A ledger's identity: the bytes that any member with the same state would write.
+/// Serializes a ledger. Replicas with the same state produce the same bytes.
 fn snapshot(ledger: &Ledger) -> Vec<u8> {
-    let mut writer = Writer::begin([0; 16], Vec::with_capacity(512)).expect("memory takes all");
-    ledger.write(&mut writer).expect("memory takes all");
-    writer.finish().expect("memory takes all")
+    let mut writer = Writer::begin([0; 16], Vec::with_capacity(512)).expect("writing to a Vec cannot fail");
+    ledger.write(&mut writer).expect("writing to a Vec cannot fail");
+    writer.finish().expect("writing to a Vec cannot fail")
 }
 
 fn as_snapshot<S: Serializer>(ledger: &Ledger, serializer: S) -> Result<S::Ok, S::Error> {

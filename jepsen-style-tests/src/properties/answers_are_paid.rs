@@ -1,15 +1,15 @@
-//! An answer that comes in pieces is charged for all that its provider wrote, also after it was told to end; and that was held,
-//! but for what came while two questions for more waited for their answers.
+//! A streamed response is charged for every token that the provider generated, including those after the cancellation.
+//! The charge was reserved, except for tokens that arrived while two extension requests were pending.
 
 use super::Violated;
 use crate::sim::truth::Answered;
 
-/// So long two questions wait, on nodes that look at their wallets every 200 ms at least.
+/// The time that two extension requests can take, on nodes that poll their wallets at least every 200 ms.
 const ASKING_MS: u64 = 1_000;
 
 pub(super) fn check(answered: Answered) -> Result<(), Violated> {
     let Answered { written, charged, held, writer, pace, slept } = answered;
-    // Nobody can foresee what a provider does that is faster than any before, nor knows what it did meanwhile.
+    // A node cannot predict a provider that is faster than all earlier ones, or track one while it is suspended.
     if writer.pace() > pace || slept {
         return Ok(());
     }
@@ -17,5 +17,5 @@ pub(super) fn check(answered: Answered) -> Result<(), Violated> {
     if written <= charged && charged <= held + unheld {
         return Ok(());
     }
-    Err(Violated::new("answers are paid", format!("{answered:?}, at most {unheld} need not be held")))
+    Err(Violated::new("streams are charged", format!("{answered:?}, max unreserved: {unheld}")))
 }

@@ -1,5 +1,5 @@
-//! In the end nobody holds anything, and the ledger has counted what was really spent, window by window: exactly, unless a
-//! journal was lost, and then never too little.
+//! At the end of a run no lease is outstanding, and the ledger matches the actual spend in each window. If a journal
+//! was lost, the ledger may count more, but never less of what was leased from a strict budget.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use super::Violated;
 use crate::sim::truth::Spent;
 use crate::sim::world::World;
 
-/// What the ledger says of one window of a budget, all its buckets together.
+/// The ledger's totals for one window of a budget, over all its buckets.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Told {
     spent: u64,
@@ -19,17 +19,17 @@ pub(super) struct Told {
 
 pub(super) fn check(world: &World) -> Result<(), Violated> {
     let ledger = &world.cluster.ledger;
-    let failed = |what| Err(Violated::new("books close", what));
+    let failed = |what| Err(Violated::new("ledger matches spend", what));
     if !world.is_settled() {
         let sessions: Vec<_> = ledger.sessions().collect();
-        return failed(format!("long after all was healed there are sessions: {sessions:?}"));
+        return failed(format!("sessions are still open long after all faults ended: {sessions:?}"));
     }
     ledger.check().or_else(|violation| failed(violation.0))?;
     if let Some(bucket) = ledger.buckets().find(|bucket| bucket.outstanding > 0) {
-        return failed(format!("nobody is left, but something is outstanding: {bucket:?}"));
+        return failed(format!("all sessions are closed, but leases are outstanding: {bucket:?}"));
     }
     for (budget, told, real) in sums(world) {
-        // Of a budget that is gone nobody is told but by its leases.
+        // For a deleted budget, only leased spend reaches the ledger.
         let is_heard = !world.truth.deleted.contains(&budget);
         let [placed, homeless] = [real.placed, real.homeless].map(|spent| spent.real() + spent.unknown);
         let budget = &world.truth.budgets[&budget];
@@ -67,19 +67,20 @@ pub(super) fn told(world: &World) -> BTreeMap<(BudgetId, Timestamp), Told> {
     told
 }
 
-/// What was really spent in one window of a budget, all its buckets together.
+/// The actual spend in one window of a budget, over all its buckets.
 #[derive(Debug)]
 struct Real {
-    /// The start of the window; none for all windows together.
+    /// The start of the window, or `None` for all windows combined.
     from: Option<Timestamp>,
     placed: Spent,
-    /// Without a lease: in which window it is told is the ledger's to say.
+    /// Spend without a lease. The ledger decides which window it belongs to.
     homeless: Spent,
-    /// Whether every session that spent of it kept its journal, and could say all of it.
+    /// Whether every session that spent in this window kept its journal and could report all of it.
     is_known: bool,
 }
 
-/// Each window of each budget; or all windows of one as one, where something was spent that belongs to none.
+/// Pairs the ledger's totals with the actual spend, per budget and window. A budget's windows are combined if some of
+/// its spend belongs to no window.
 fn sums(world: &World) -> Vec<(BudgetId, Told, Real)> {
     let mut windows: BTreeMap<(BudgetId, Timestamp), (Told, Real)> = BTreeMap::new();
     let truth = &world.truth;

@@ -1,5 +1,5 @@
-//! A budget that was missing for a while is the same one when it is back, as long as something of its window was spent. One
-//! that an operator deletes by name begins anew, and rolling windows forget by themselves.
+//! A budget that disappears from the configuration and returns keeps its identity if anything was spent in its current
+//! window. Budgets that an operator deletes by name, and rolling windows, are exempt.
 
 use tollgate_ratelimit::ledger::Ledger;
 use tollgate_ratelimit::ledger::command::Command;
@@ -32,8 +32,8 @@ pub(super) fn check(
     match spent {
         None => Ok(()),
         Some((bucket, spent)) => {
-            let what = format!("{id:?} began anew, and of {bucket:?} was spent: {spent:?}");
-            Err(Violated::new("comes back", what))
+            let what = format!("{id:?} was recreated although {bucket:?} has spend: {spent:?}");
+            Err(Violated::new("budget is restored", what))
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Who asks for the current window gets the one that cluster time lies in.
+//! A lease request for the current window gets the window that contains cluster time.
 
 use tollgate_ratelimit::ledger::command::{Command, Target};
 use tollgate_ratelimit::ledger::outcome::{ItemAnswer, Outcome};

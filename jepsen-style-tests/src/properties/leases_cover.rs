@@ -1,4 +1,4 @@
-//! Whatever was really spent out of leases, the ledger has counted as spent or as leased before.
+//! Everything spent from leases was already counted by the ledger as spent or outstanding.
 
 use tollgate_ratelimit::ledger::Ledger;
 use tollgate_ratelimit::ledger::command::{Command, Target};
@@ -6,7 +6,7 @@ use tollgate_ratelimit::ledger::command::{Command, Target};
 use super::Violated;
 use crate::sim::truth::{Bucket, Truth};
 
-/// The buckets that a command was about.
+/// Checks the buckets that a command refers to.
 pub(super) fn check_named(command: &Command, truth: &Truth, ledger: &Ledger) -> Result<(), Violated> {
     let Command::Batches(batches) = command else { return Ok(()) };
     for item in batches.iter().flat_map(|batch| &batch.items) {
@@ -19,12 +19,12 @@ pub(super) fn check_named(command: &Command, truth: &Truth, ledger: &Ledger) -> 
 
 pub(super) fn check(bucket: &Bucket, truth: &Truth, ledger: &Ledger) -> Result<(), Violated> {
     let Some(spent) = truth.spent.get(bucket) else { return Ok(()) };
-    // A bucket that is closed is looked at in the end; a rolling one is closed and opened again.
+    // Closed buckets are checked at the end of the run. Rolling buckets are skipped because they close and reopen.
     let Some(view) = ledger.bucket(&bucket.0, bucket.1).filter(|_| bucket.1.0 > 0) else { return Ok(()) };
     let counted = view.spent + view.outstanding;
     if spent.leased <= counted {
         return Ok(());
     }
-    let what = format!("{} of {bucket:?} were spent, {counted} are counted", spent.leased);
-    Err(Violated::new("leases cover", what))
+    let what = format!("{} spent from {bucket:?}, but the ledger counts {counted}", spent.leased);
+    Err(Violated::new("leases cover spend", what))
 }

@@ -1,4 +1,4 @@
-//! Two members that applied the same log are in the same state, to the byte, also if one began from a snapshot.
+//! Two replicas that applied the same log have byte-identical state, even if one was restored from a snapshot.
 
 use super::Violated;
 use crate::sim::world::World;
@@ -9,6 +9,6 @@ pub(super) fn check(world: &mut World) -> Result<(), Violated> {
         return Ok(());
     }
     let at = one.iter().zip(&other).position(|(one, other)| one != other);
-    let what = format!("{} and {} bytes, the first that differs is {at:?}", one.len(), other.len());
-    Err(Violated::new("members agree", what))
+    let what = format!("states of {} and {} bytes first differ at offset {at:?}", one.len(), other.len());
+    Err(Violated::new("replicas agree", what))
 }

@@ -1,4 +1,4 @@
-//! The promises, one a file. Each looks at the ledger from outside and at what really happened.
+//! The properties that the quota simulator checks, one per file. Each compares the ledger with the ground truth.
 
 mod answers_are_paid;
 mod books_close;
@@ -21,17 +21,17 @@ use tollgate_ratelimit::time::Timestamp;
 use crate::sim::truth::Truth;
 use crate::sim::world::World;
 
-/// A promise that does not hold.
+/// A violation of a property.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violated {
-    /// Which one, in a few words.
+    /// The name of the property.
     pub promise: &'static str,
-    /// What was found.
+    /// What was observed.
     pub what: String,
 }
 
 impl Violated {
-    /// A promise that does not hold.
+    /// Creates a violation of the named property.
     pub fn new(promise: &'static str, what: String) -> Self {
         Self { promise, what }
     }
@@ -43,20 +43,20 @@ impl std::fmt::Display for Violated {
     }
 }
 
-/// What some promises must know of the ledger before a command.
+/// The ledger state that properties need from before a command.
 #[derive(Debug)]
 pub struct Before {
     now: Timestamp,
 }
 
 impl Before {
-    /// To be made before the command is applied.
+    /// Captures the state. Call this before the command is applied.
     pub fn new(ledger: &Ledger, _command: &Command) -> Self {
         Self { now: ledger.now() }
     }
 }
 
-/// Looked at after each command.
+/// Checks the properties that must hold after each command.
 pub fn after_command(
     before: &Before,
     command: &Command,
@@ -72,7 +72,7 @@ pub fn after_command(
     sums_agree::check(world.cluster.applied, &world.truth, ledger)
 }
 
-/// Looked at after each thing that happened.
+/// Checks the properties that must hold after each event.
 pub fn after_event(truth: &mut Truth, ledger: &Ledger) -> Result<(), Violated> {
     for bucket in std::mem::take(&mut truth.touched) {
         never_overspent::check(&bucket, truth, ledger.now())?;
@@ -81,7 +81,7 @@ pub fn after_event(truth: &mut Truth, ledger: &Ledger) -> Result<(), Violated> {
     truth.answered.take().map_or(Ok(()), answers_are_paid::check)
 }
 
-/// Looked at once everything is healed.
+/// Checks the properties that must hold once the cluster has recovered from all faults.
 pub fn at_the_end(world: &mut World) -> Result<(), Violated> {
     books_close::check(world)?;
     nobody_is_forfeited::check(world)?;

@@ -1,5 +1,5 @@
-//! What is really spent of a strict budget's bucket, overruns apart, is never more than its limit and its credits. Of a
-//! bounded budget's, never more than that and a stated amount for each run of a node.
+//! Apart from overruns, the actual spend in a strict bucket never exceeds its limit plus credits. A bounded bucket may
+//! exceed that by its per-node allowance for each run of a node.
 
 use tollgate_ratelimit::budget::Enforcement;
 use tollgate_ratelimit::time::Timestamp;
@@ -24,6 +24,6 @@ pub(super) fn check(bucket: &Bucket, truth: &Truth, now: Timestamp) -> Result<()
         return Ok(());
     }
     let what =
-        format!("{real} of {bucket:?} were spent by {runs} sessions, at most {allowed} may be: {spent:?}");
+        format!("{runs} sessions spent {real} from {bucket:?}, expected at most {allowed}: {spent:?}");
     Err(Violated::new("never overspent", what))
 }

@@ -1,5 +1,5 @@
-//! Nothing is counted as spent for want of knowledge where every journal is whole and every node came back: but what hangs on
-//! an answer that cost more than was held, in a process that died before it noted so.
+//! No lease is forfeited if every journal is intact and every node returns. The exception is a request that cost more
+//! than it reserved, in a process that died before it wrote the settlement to its journal.
 
 use super::Violated;
 use super::books_close::told;
@@ -15,8 +15,8 @@ pub(super) fn check(world: &World) -> Result<(), Violated> {
             truth.spent.iter().filter(|((name, from), _)| name.budget == budget && *from == start);
         let unproven: u64 = of_window.map(|(_, spent)| spent.unproven).sum();
         if told.forfeited > 0 && unproven == 0 {
-            let what = format!("{told:?} of {budget:?} from {}, and no journal was lost", start.0);
-            return Err(Violated::new("nobody is forfeited", what));
+            let what = format!("{told:?} for {budget:?} in window {}, but no journal was lost", start.0);
+            return Err(Violated::new("no needless forfeits", what));
         }
     }
     Ok(())

@@ -1,5 +1,5 @@
-//! Every request that went to a provider is in the ledger's rows once: with its cost, or, where nothing is known of its end,
-//! with the most that it may have cost. What operators say of rows stands beside them, each entry once.
+//! Every request sent to a provider appears in the ledger's rows exactly once: with its cost, or with its maximum cost
+//! if the outcome is unknown. Each operator correction is recorded separately, also exactly once.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use super::Violated;
 use crate::sim::truth::Known;
 use crate::sim::world::World;
 
-/// Requests and tokens of one row: those whose end is known, and those whose end is not.
+/// The requests and tokens of a row with a known outcome, then those with an unknown outcome.
 type Sums = [i64; 4];
 
 pub(super) fn check(world: &World) -> Result<(), Violated> {
@@ -42,7 +42,7 @@ pub(super) fn check(world: &World) -> Result<(), Violated> {
         let (told, least, most) = (of(&told), of(&least), of(&most));
         if (0..4).any(|at| told[at] < least[at] || told[at] > most[at]) {
             let what = format!("{key:?}: {told:?}, expected {least:?} to {most:?}");
-            return Err(Violated::new("rows are whole", what));
+            return Err(Violated::new("rows are complete", what));
         }
     }
     corrections(world)
@@ -60,8 +60,8 @@ fn corrections(world: &World) -> Result<(), Violated> {
     if told.iter().eq(entered) {
         return Ok(());
     }
-    let what = format!("corrections: {told:?}, entered were {:?}", world.truth.corrections);
-    Err(Violated::new("rows are whole", what))
+    let what = format!("the ledger has corrections {told:?}, expected {:?}", world.truth.corrections);
+    Err(Violated::new("rows are complete", what))
 }
 
 fn add(sums: &mut Sums, more: Sums) {
@@ -75,5 +75,5 @@ fn sums(row: &Row) -> Sums {
 }
 
 fn signed(sum: u64) -> i64 {
-    i64::try_from(sum).expect("a run has few tokens")
+    i64::try_from(sum).expect("a run's token count fits in i64")
 }

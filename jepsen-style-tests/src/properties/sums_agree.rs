@@ -1,5 +1,5 @@
-//! In every bucket, spent, outstanding and free are what it has: its limit, what operators entered, and debts that were carried
-//! on. Every list of leases is whole.
+//! In every bucket, spent + outstanding + free equals the limit plus operator adjustments minus carried debt. The
+//! ledger's own invariants hold too, including the consistency of its lease lists.
 
 use std::collections::BTreeMap;
 
@@ -9,14 +9,14 @@ use tollgate_ratelimit::window::Window;
 use super::Violated;
 use crate::sim::truth::Truth;
 
-/// Everything is walked through once in so many commands.
+/// The number of commands between two checks, each of which scans the whole ledger.
 const EVERY: u64 = 50;
 
 pub(super) fn check(applied: u64, truth: &Truth, ledger: &Ledger) -> Result<(), Violated> {
     if !applied.is_multiple_of(EVERY) {
         return Ok(());
     }
-    ledger.check().map_err(|violation| Violated::new("sums agree", violation.0))?;
+    ledger.check().map_err(|violation| Violated::new("buckets balance", violation.0))?;
     let limits: BTreeMap<_, _> = ledger.budgets().collect();
     for bucket in ledger.buckets() {
         let id = bucket.name.budget;
@@ -29,8 +29,8 @@ pub(super) fn check(applied: u64, truth: &Truth, ledger: &Ledger) -> Result<(), 
         let is_known = carried == 0 || carried > 0 && truth.overran.contains(&id);
         let sum = i128::from(bucket.spent) + i128::from(bucket.outstanding) + bucket.free;
         if !is_known || sum != i128::from(budget.limit) + i128::from(bucket.adjusted) {
-            let what = format!("{bucket:?} of a limit of {}, operators entered {entered}", budget.limit);
-            return Err(Violated::new("sums agree", what));
+            let what = format!("{bucket:?} has limit {} and operator adjustments {entered}", budget.limit);
+            return Err(Violated::new("buckets balance", what));
         }
     }
     Ok(())

@@ -1,4 +1,4 @@
-//! Cluster time never runs backwards, whatever the clocks of leaders say.
+//! Cluster time never runs backwards, even if a leader's clock does.
 
 use tollgate_ratelimit::ledger::Ledger;
 use tollgate_ratelimit::time::Timestamp;
@@ -10,5 +10,5 @@ pub(super) fn check(before: Timestamp, ledger: &Ledger) -> Result<(), Violated> 
     if now >= before {
         return Ok(());
     }
-    Err(Violated::new("time goes on", format!("it was {} and is {}", before.0, now.0)))
+    Err(Violated::new("time is monotonic", format!("time went from {} back to {}", before.0, now.0)))
 }

@@ -1,4 +1,4 @@
-//! What a node says it spent and gave back is never more than the ledger knows that it had, nor less than it said before.
+//! The totals that a node reports as spent and returned never exceed its grant and never decrease.
 
 use tollgate_ratelimit::ledger::command::Command;
 use tollgate_ratelimit::ledger::outcome::{ItemAnswer, Outcome, Rejected};
@@ -11,7 +11,7 @@ pub(super) fn check(command: &Command, outcome: &Outcome) -> Result<(), Violated
         for (item, told) in batch.items.iter().zip(&answer.items) {
             if let ItemAnswer::Rejected(why @ Rejected::Impossible { .. }) = told {
                 let what = format!("session {} batch {}: {item:?}: {why:?}", batch.session.0, batch.sequence);
-                return Err(Violated::new("totals are taken", what));
+                return Err(Violated::new("totals are valid", what));
             }
         }
     }

@@ -1,5 +1,5 @@
-//! Clients' proposals on their way: to some node, on to the leader, and again for as long as no answer came. What is asked again
-//! carries the same ids, so that it counts once.
+//! Submits client proposals: picks a node, follows redirects to the leader, and retries until a response arrives. A
+//! retry carries the same ids, so the proposal counts once.
 
 use openraft::errors::{ClientWriteError, RaftError};
 use openraft::raft::ClientWriteResponse;
@@ -9,21 +9,21 @@ use tollgate_ratelimit::time::Timestamp;
 use super::types::SimTypes;
 use super::world::{World, pause, within};
 
-/// Who asks from outside of the cluster: their wires are never cut, but lose messages as others do.
+/// The network address of clients. Their links are never partitioned, but lose messages like any other.
 const OUTSIDE: u64 = 0;
 const PATIENCE_MS: u64 = 1_500;
 
-/// What a client hears.
+/// The result of one attempt.
 enum Heard {
     Done(ClientWriteResponse<SimTypes>),
-    /// It is not the leader; perhaps it knows who is.
+    /// The node is not the leader. Contains the leader, if the node knows it.
     Elsewhere(Option<u64>),
-    /// Nothing: it may have been done, may be done later, or never.
+    /// No response. The proposal may have been applied, may be applied later, or may be lost.
     Nothing,
 }
 
-/// Proposes until an answer comes. The proposal is made anew each time, at the clock of the node that is asked. None once the
-/// run has found something.
+/// Retries a proposal until a response arrives. Each attempt rebuilds it with the clock of the target node. Returns the
+/// log index and the result, or `None` once the run has found a violation.
 pub(super) async fn propose(
     world: &World,
     proposal: impl Fn(Timestamp) -> Proposal + Sync,

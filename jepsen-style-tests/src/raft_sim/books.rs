@@ -1,4 +1,4 @@
-//! What really happened: what clients spent, and what they told the ledger. The store is held against it.
+//! The ground truth: what clients spent, reported and edited. The replicated state is checked against it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,21 +9,21 @@ use tollgate_ratelimit::{Ledger, Row};
 
 use crate::properties::Violated;
 
-/// What clients did.
+/// The record of what clients did.
 #[derive(Default)]
 pub(super) struct Books {
-    /// Budgets of this run and their limits.
+    /// The limit of each budget.
     pub(super) limits: BTreeMap<BudgetId, Amount>,
-    /// By budget and window.
+    /// The spend per budget and window.
     spent: BTreeMap<(BudgetId, Timestamp), Amount>,
-    /// By client: what all its batches said together.
+    /// The sum of the rows that each client reported.
     told: BTreeMap<String, Row>,
-    /// By resource: the numbers that editors were told they made of it.
+    /// The values of the acknowledged edits of each resource.
     pub(super) edits: BTreeMap<&'static str, BTreeSet<u64>>,
 }
 
 impl Books {
-    /// A client spends.
+    /// Records a client's spend and checks the limit.
     pub(super) fn spend(&mut self, bucket: (BudgetId, Timestamp), amount: Amount) -> Result<(), Violated> {
         let spent = self.spent.entry(bucket).or_default();
         *spent += amount;
@@ -31,27 +31,27 @@ impl Books {
         if *spent <= limit {
             return Ok(());
         }
-        Err(Violated::new("no budget is exceeded", format!("{spent} of {limit} were spent of {bucket:?}")))
+        Err(Violated::new("no budget is exceeded", format!("{bucket:?}: spent {spent}, limit {limit}")))
     }
 
-    /// A client puts a row into a batch: once, however often the batch is sent.
+    /// Records a row that a client added to a batch. Call this once per batch, not per retry.
     pub(super) fn tell(&mut self, client: &str, row: &Row) {
         let sum = self.told.entry(client.to_owned()).or_default();
         sum.requests += row.requests;
         sum.usage = sum.usage.plus(row.usage);
     }
 
-    /// An editor was told that it made a resource that number.
+    /// Records an acknowledged edit that set a resource to `number`.
     pub(super) fn edit(&mut self, name: &'static str, number: u64) -> Result<(), Violated> {
         if self.edits.entry(name).or_default().insert(number) {
             return Ok(());
         }
-        Err(Violated::new("nobody's edit is undone unseen", format!("{name} was made {number} twice")))
+        Err(Violated::new("no lost update", format!("two edits set {name} to {number}")))
     }
 
-    /// Once every batch was answered: the ledger's books and these are the same.
+    /// Checks that the ledger matches the ground truth. Call this after every batch has been acknowledged.
     pub(super) fn compare(&self, ledger: &Ledger) -> Result<(), Violated> {
-        ledger.check().map_err(|why| Violated::new("the ledger's sums", why.0))?;
+        ledger.check().map_err(|why| Violated::new("the ledger's invariants hold", why.0))?;
         let mut rows: BTreeMap<String, Row> = BTreeMap::new();
         for (key, row) in ledger.rows().rows() {
             rows.entry(key.consumer).or_default().merge(row);
@@ -59,7 +59,7 @@ impl Books {
         for (client, told) in &self.told {
             let booked = rows.get(client).copied().unwrap_or_default();
             if (booked.requests, booked.usage) != (told.requests, told.usage) {
-                let what = format!("{client} told {told:?}, the ledger has {booked:?}");
+                let what = format!("{client} reported {told:?}, the ledger has {booked:?}");
                 return Err(Violated::new("each batch counts once", what));
             }
         }
@@ -68,8 +68,8 @@ impl Books {
             let ours: Amount = ours.map(|(_, amount)| amount).sum();
             let theirs = ledger.spent_ever(*budget);
             if ours != theirs {
-                let what = format!("{ours} were spent of {budget:?}, the ledger has {theirs}");
-                return Err(Violated::new("what is spent is in the ledger", what));
+                let what = format!("clients spent {ours} from {budget:?}, the ledger has {theirs}");
+                return Err(Violated::new("ledger matches spend", what));
             }
         }
         Ok(())

@@ -1,4 +1,4 @@
-//! Many seeds of the consensus simulator, or one of them again, as the command line asks for it.
+//! Runs the Raft simulator on a range of seeds, and parses its command line.
 
 use std::ops::Range;
 use std::process::ExitCode;
@@ -8,18 +8,18 @@ use std::sync::{Mutex, PoisonError};
 use super::{ALL, Figures, Planted, run};
 use crate::properties::Violated;
 
-/// How it is asked.
+/// The usage text.
 pub const USAGE: &str = "raft-sim [--seeds A..B] [--fault NAME] [--threads N]\n\
                          raft-sim --seed S [--fault NAME]      (or SEED=S)";
 
-/// Many runs.
+/// A set of simulator runs.
 #[derive(Clone, Debug)]
 pub struct Campaign {
-    /// Of these seeds.
+    /// The seeds to run.
     pub seeds: Range<u64>,
-    /// With this guard taken away.
+    /// The planted fault, if any.
     pub planted: Option<Planted>,
-    /// On so many threads.
+    /// The number of worker threads.
     pub threads: u64,
 }
 
@@ -28,23 +28,23 @@ pub struct Campaign {
 pub struct Failed {
     /// The seed.
     pub seed: u64,
-    /// What did not hold.
+    /// The violation that the run found.
     pub violated: Violated,
 }
 
-/// What a campaign found.
+/// The results of a campaign.
 #[derive(Clone, Debug, Default)]
 pub struct Found {
-    /// Seeds that were run.
+    /// The number of seeds that were run.
     pub seeds: u64,
-    /// Failures, by seed.
+    /// Failures, sorted by seed.
     pub failed: Vec<Failed>,
-    /// What happened in all of them.
+    /// Event counts over all runs.
     pub figures: Figures,
 }
 
 impl Campaign {
-    /// Reads it from the command line; a seed may come from the environment.
+    /// Parses the command-line arguments. `seed` is the value of the `SEED` environment variable.
     pub fn read(words: &[String], seed: Option<&str>) -> Result<Self, String> {
         let mut campaign = Self { seeds: 0..300, planted: None, threads: 2 };
         if let Some(seed) = seed {
@@ -58,15 +58,15 @@ impl Campaign {
                 "--seed" => campaign.seeds = one(value()?)?,
                 "--threads" => campaign.threads = number(value()?)?.max(1),
                 "--fault" => campaign.planted = Some(named(value()?)?),
-                other => return Err(format!("expected an option, {other} came")),
+                other => return Err(format!("unknown option `{other}`")),
             }
         }
         Ok(campaign)
     }
 
-    /// Runs all seeds, or up to so many failures.
+    /// Runs all seeds, stopping early after `max_failures` failures.
     pub fn run(&self, most_failures: usize) -> Found {
-        std::panic::set_hook(Box::new(|_| {})); // A panic is a finding, and reported as one.
+        std::panic::set_hook(Box::new(|_| {})); // Panics are reported as violations.
         let next = AtomicU64::new(self.seeds.start);
         let found = Mutex::new(Found::default());
         let lock = || found.lock().unwrap_or_else(PoisonError::into_inner);
@@ -87,13 +87,13 @@ impl Campaign {
                 });
             }
         });
-        drop(std::panic::take_hook()); // What is found is for the caller to tell.
+        drop(std::panic::take_hook()); // The caller's own panics must be visible.
         let mut found = found.into_inner().unwrap_or_else(PoisonError::into_inner);
         found.failed.sort_by_key(|failed| failed.seed);
         found
     }
 
-    /// Runs it, and prints what came of it.
+    /// Runs the campaign and prints the results.
     pub fn print(&self) -> ExitCode {
         let found = self.run(10);
         println!("{} seeds: {:?}", found.seeds, found.figures);
@@ -103,20 +103,20 @@ impl Campaign {
         if found.failed.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
     }
 
-    /// What failed, and how to see it again.
+    /// Describes a failure, with the command that reproduces it.
     pub fn replay(&self, failed: &Failed) -> String {
         let Failed { seed, violated } = failed;
         let fault = self
             .planted
             .map_or(String::new(), |planted| format!(" --features planted-faults -- --fault {planted:?}"));
         format!(
-            "seed {seed} failed: {violated}\n  again: SEED={seed} cargo run -p tollgate-jepsen --bin raft-sim{fault}"
+            "seed {seed} failed: {violated}\n  reproduce: SEED={seed} cargo run -p tollgate-jepsen --bin raft-sim{fault}"
         )
     }
 }
 
 fn number(text: &str) -> Result<u64, String> {
-    text.replace('_', "").parse().map_err(|_| format!("expected a number, {text} came"))
+    text.replace('_', "").parse().map_err(|_| format!("expected a number, got `{text}`"))
 }
 
 fn one(text: &str) -> Result<Range<u64>, String> {
@@ -125,12 +125,12 @@ fn one(text: &str) -> Result<Range<u64>, String> {
 }
 
 fn range(text: &str) -> Result<Range<u64>, String> {
-    let (from, to) = text.split_once("..").ok_or_else(|| format!("expected A..B, {text} came"))?;
+    let (from, to) = text.split_once("..").ok_or_else(|| format!("expected A..B, got `{text}`"))?;
     Ok(number(from)?..number(to)?)
 }
 
 fn named(name: &str) -> Result<Planted, String> {
     crate::planted::require()?;
     let found = ALL.into_iter().find(|planted| format!("{planted:?}") == name);
-    found.ok_or_else(|| format!("expected one of {ALL:?}, {name} came"))
+    found.ok_or_else(|| format!("unknown fault `{name}`; expected one of {ALL:?}"))
 }

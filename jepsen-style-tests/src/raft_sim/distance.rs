@@ -1,4 +1,5 @@
-//! Voters that are far apart, on simulated time: do they keep their leader, and how soon do they replace one that is lost?
+//! Tests voters with high latency between them, in simulated time: whether the leader stays stable, and how fast
+//! failover is.
 
 use openraft::AsyncRuntime;
 use openraft::async_runtime::WatchReceiver;
@@ -11,17 +12,17 @@ use super::world::{World, pause};
 const LOOK_MS: u64 = 10;
 const NEVER_MS: u64 = 60_000;
 
-/// What was seen.
+/// The measurements of one run.
 #[derive(Clone, Copy, Debug)]
 pub struct Seen {
-    /// Elections while nothing failed.
+    /// The number of elections while nothing had failed.
     pub needless: u64,
-    /// From the leader's crash until another one led.
+    /// The time from the leader's crash until a new leader was elected.
     pub replaced_ms: u64,
 }
 
-/// A cluster is founded in one building. Its lines become `one_way_ms` long at once, it idles, and its leader crashes. None: there
-/// was no leader.
+/// Bootstraps a cluster at low latency, raises the latency to `one_way_ms`, idles, and crashes the leader. Returns
+/// `None` if the cluster had no leader before the crash.
 pub fn run(seed: u64, voters: usize, one_way_ms: u64, idle_ms: u64) -> Option<Seen> {
     let world = World::new(seed, None);
     SimRuntime::with_seed(seed).block_on(async {
@@ -40,7 +41,7 @@ pub fn run(seed: u64, voters: usize, one_way_ms: u64, idle_ms: u64) -> Option<Se
     })
 }
 
-/// The newest term that a node leads in, and the node.
+/// The highest term in which a node considers itself the leader, and that node.
 fn leader(world: &World) -> Option<(u64, u64)> {
     let leading = world.all_running().into_iter().filter_map(|(node, running)| {
         let metrics = running.raft.metrics().borrow_watched().clone();

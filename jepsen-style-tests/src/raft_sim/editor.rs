@@ -1,5 +1,5 @@
-//! Clients that edit one resource together, each going out from what it has seen, and that read what must be current. The
-//! resource is a number, and each edit writes one more: so an edit that was lost, or done twice, is a number that is wrong.
+//! Clients that edit a shared resource with compare-and-swap and perform linearizable reads. The resource is a counter
+//! that each edit increments, so a lost or duplicated edit produces a wrong value.
 
 use openraft::ReadPolicy;
 use openraft::async_runtime::watch::WatchReceiver;
@@ -14,7 +14,7 @@ use crate::real::promises::current_means_current;
 
 const PATIENCE_MS: u64 = 1_000;
 
-/// Edits the resource of that name until the run closes.
+/// Edits the named resource until the run ends.
 pub(super) async fn live(world: World, name: &'static str) {
     let key = key(name);
     while world.is_open() {
@@ -36,14 +36,14 @@ pub(super) async fn live(world: World, name: &'static str) {
             }));
             continue;
         }
-        // Somebody was faster, or this edit was done and its answer got lost.
+        // Another editor won, or this edit was applied and its response was lost.
         if !matches!(applied, Applied::Refused(Refused::Conflict { .. })) {
-            world.fail(Violated::new("an edit is done or refused", format!("{edit:?}: {applied:?}")));
+            world.fail(Violated::new("an edit succeeds or conflicts", format!("{edit:?}: {applied:?}")));
         }
     }
 }
 
-/// A node whose state is current: nothing that anybody was told of before is missing.
+/// Performs a linearizable read. Returns the leader, whose state must include every acknowledged entry.
 async fn read(world: &World) -> Option<Running> {
     let up = world.all_running();
     let (_, running) = up.get(world.dice(|dice| dice.index(up.len())))?.clone();
@@ -65,13 +65,13 @@ async fn read(world: &World) -> Option<Running> {
         });
     });
     if reached < told {
-        let what = format!("entry {told} had been told of, the state read was of {reached}");
-        world.fail(Violated::new("a current read misses nothing", what));
+        let what = format!("entry {told} was acknowledged, but a later read saw only entry {reached}");
+        world.fail(Violated::new("no stale read", what));
     }
     Some(running)
 }
 
-/// Once everything came to rest: the number is at least what any editor was told.
+/// Checks at the end that the history is linearizable and that no counter is below its last acknowledged value.
 pub(super) fn compare(world: &World, state: &State) -> Result<(), Violated> {
     if let Some(late) = world.with(|world| current_means_current::check(&world.history)).pop() {
         return Err(Violated::new("current means current", late));
@@ -81,8 +81,8 @@ pub(super) fn compare(world: &World, state: &State) -> Result<(), Violated> {
         let (_, count) = seen(state, &key(name));
         let told = told.last().copied().unwrap_or_default();
         if count < told {
-            let what = format!("{name} is {count}, a client was told that it made it {told}");
-            return Err(Violated::new("an edit that was told of stays", what));
+            let what = format!("{name} is {count}, but an edit to {told} was acknowledged");
+            return Err(Violated::new("acknowledged edits are durable", what));
         }
     }
     Ok(())

@@ -1,5 +1,5 @@
-//! Snapshot files in memory, on a disk that forgets at a crash: contents that were not synced are cut anywhere, and names that
-//! were not synced are as before or as after.
+//! An in-memory snapshot directory that simulates crashes. Unsynced file contents are truncated at a random point, and
+//! unsynced directory changes are either all kept or all lost.
 
 use std::collections::BTreeMap;
 use std::io::{self, Cursor, ErrorKind, Read, Write};
@@ -9,7 +9,7 @@ use tollgate_cluster::snapshots::folder::{File, Folder};
 
 use crate::sim::dice::Dice;
 
-/// A disk that outlives the machines that use it.
+/// A directory whose contents survive restarts of its machine.
 #[derive(Clone, Default)]
 pub(super) struct MemoryFolder {
     files: Arc<Mutex<Files>>,
@@ -31,7 +31,7 @@ struct Contents {
     durable: usize,
 }
 
-/// The disk as one run of a machine uses it: after a crash it refuses everything.
+/// The directory as one run of a machine sees it. After a crash, every operation fails.
 struct Mounted {
     folder: MemoryFolder,
     boot: u64,
@@ -43,7 +43,7 @@ impl MemoryFolder {
         Arc::new(Mounted { folder: self.clone(), boot })
     }
 
-    /// Plants a fault: nothing is synced, whoever asks.
+    /// Plants a fault: every sync is ignored.
     pub(super) fn forget_syncs(&self) {
         self.files().forgetful = true;
     }

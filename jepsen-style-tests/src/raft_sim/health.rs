@@ -1,4 +1,4 @@
-//! Whether nodes that run do run, and whether they all come to the same end once nothing is broken any more.
+//! Checks that running nodes stay healthy, and that all nodes converge once the faults end.
 
 use openraft::async_runtime::watch::WatchReceiver;
 use tollgate_cluster::state::{Proposal, State};
@@ -12,20 +12,20 @@ use crate::properties::Violated;
 const ROUND_MS: u64 = 50;
 const MOST_ROUNDS: u64 = 1_200;
 
-/// No node stopped by itself.
+/// Checks that no node has stopped with a fatal error.
 pub(super) fn check(world: &World) -> Result<(), Violated> {
     for (node, running) in world.all_running() {
         let state = running.raft.metrics().borrow_watched().running_state.clone();
         if let Err(fatal) = state
             && world.is_running(node, running.run)
         {
-            return Err(Violated::new("a node goes on", format!("node {node}: {fatal}")));
+            return Err(Violated::new("no fatal error", format!("node {node}: {fatal}")));
         }
     }
     Ok(())
 }
 
-/// Mends everything.
+/// Ends all faults and restarts the crashed nodes.
 pub(super) async fn heal(world: &World) {
     world.with(|world| {
         world.wires.cut.clear();
@@ -41,7 +41,7 @@ pub(super) async fn heal(world: &World) {
     }
 }
 
-/// A last entry, and then all nodes that are members have applied as much, and hold the same.
+/// Commits a final entry, waits until every member has applied it, and compares their states.
 pub(super) async fn converge(world: &World) -> Result<(), Violated> {
     let Some((last, _)) = propose(world, |at| Proposal::Quota { at, commands: Vec::new() }).await else {
         return Ok(());
@@ -56,7 +56,7 @@ pub(super) async fn converge(world: &World) -> Result<(), Violated> {
         pause(ROUND_MS).await;
     }
     let what = format!("expected all nodes to reach entry {last}, they reached {:?}", reached(world));
-    Err(Violated::new("all nodes come to the same end", what))
+    Err(Violated::new("all nodes converge", what))
 }
 
 /// The last entry that each node has applied.
@@ -69,13 +69,13 @@ fn reached(world: &World) -> Vec<(u64, u64)> {
 }
 
 fn compare(world: &World) -> Result<(), Violated> {
-    let written = |state: &State| state.write(Vec::new(), Vec::new()).expect("memory");
+    let written = |state: &State| state.write(Vec::new(), Vec::new()).expect("a Vec cannot fail");
     let mut all = world.all_running().into_iter();
     let Some((_, first)) = all.next() else { return Ok(()) };
     let bytes = first.replica.look(written);
     for (node, running) in all {
         if running.replica.look(written) != bytes {
-            return Err(Violated::new("one state on all nodes", format!("node {node} holds another one")));
+            return Err(Violated::new("replicas agree", format!("node {node} has a different state")));
         }
     }
     first.replica.look(|state| {

@@ -1,5 +1,5 @@
-//! Machines that start, crash and lose their disks. What runs on one is what runs in a node: the writer of its log, the log
-//! store, the state machine and its shelf of snapshots.
+//! Simulated machines that start, crash and lose their disks. Each runs a node's real log writer, log store, state
+//! machine and snapshot store.
 
 use std::io;
 use std::sync::Arc;
@@ -20,10 +20,10 @@ use super::witness::Witnessed;
 use super::world::{Machine, Running, World, pause, within};
 use crate::properties::Violated;
 
-/// A log comes to rest after so long.
+/// The time without writes after which the log is considered idle.
 const REST_MS: u64 = 500;
 
-/// Puts a machine with an empty disk there.
+/// Adds a machine with an empty disk.
 pub(super) fn place(world: &World, node: u64) {
     world.with(|world| {
         let machine = Machine {
@@ -42,7 +42,7 @@ pub(super) fn place(world: &World, node: u64) {
     });
 }
 
-/// Starts the node with what its disk has. That it can't is a promise broken, unless it was stopped meanwhile.
+/// Starts a node from its disk. A failure is a violation, unless the machine crashed during startup.
 pub(super) async fn start(world: &World, node: u64) {
     let Some(run) = world.with(|world| {
         let machine = world.machines.get_mut(&node)?;
@@ -61,7 +61,7 @@ pub(super) async fn start(world: &World, node: u64) {
         }),
         Ok(running) => _ = SimRuntime::spawn(async move { running.raft.shutdown().await }),
         Err(error) if world.is_running(node, run) => {
-            world.fail(Violated::new("a node comes back", format!("node {node}, run {run}: {error}")));
+            world.fail(Violated::new("a node can restart", format!("node {node}, run {run}: {error}")));
         }
         Err(_) => {}
     }
@@ -79,7 +79,7 @@ async fn boot(wire: Wire) -> io::Result<Running> {
     let setup = Setup { seed: node, listener: Arc::new(|_| {}), offload: Offload::Nowhere };
     let (machine, damaged) = StateMachine::open(Shelf::open(snapshots)?, setup)?;
     if let Some(damaged) = damaged.first() {
-        return Err(io::Error::other(format!("a snapshot has its name and is not whole: {}", damaged.why)));
+        return Err(io::Error::other(format!("a published snapshot is incomplete: {}", damaged.why)));
     }
     let (replica, shelf) = (machine.replica(), machine.shelf());
     let witnessed = Witnessed { machine, world: world.clone(), node, run };
@@ -89,20 +89,20 @@ async fn boot(wire: Wire) -> io::Result<Running> {
     Ok(Running { raft, replica, shelf, run })
 }
 
-/// As in a node, but that logs are cut so often that snapshots are needed.
+/// The production configuration, but the log is compacted so often that followers need snapshots.
 fn config(world: &World) -> io::Result<Config> {
     let config = settings::config().map_err(io::Error::other)?;
     Ok(Config {
         snapshot_policy: SnapshotPolicy::LogsSinceLast(world.snapshot_every()),
         max_in_snapshot_log_to_keep: world.snapshot_every() / 4,
         purge_batch_size: 1,
-        // No disk loses what it has synced here: a log that went back is a fault.
+        // Simulated disks never lose synced data, so a log that shrinks is a bug.
         allow_log_reversion: Some(false),
         ..config
     })
 }
 
-/// The thread that owns a node's log, with syncs that take their time.
+/// Simulates the log writer thread, including sync latency.
 async fn write(wire: Wire, log: Log, mut writer: Writer) {
     let Wire { world, node, run } = wire;
     while world.is_running(node, run) {
@@ -121,7 +121,7 @@ async fn write(wire: Wire, log: Log, mut writer: Writer) {
     }
 }
 
-/// Cuts a machine's power: what was not synced is gone, or a part of it.
+/// Simulates a power failure, which loses some or all unsynced data.
 pub(super) fn crash(world: &World, node: u64) {
     let running = world.with(|world| {
         let machine = world.machines.get_mut(&node)?;
@@ -134,7 +134,7 @@ pub(super) fn crash(world: &World, node: u64) {
         Some(running)
     });
     if let Some(running) = running {
-        // What is left of it in memory is cleared away; nothing that it does reaches anybody.
+        // Frees the old Raft instance. Nothing that it still does has any effect.
         SimRuntime::spawn(async move { running.raft.shutdown().await });
     }
 }

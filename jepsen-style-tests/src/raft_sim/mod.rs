@@ -1,17 +1,18 @@
-//! The real consensus code in one thread, from one seed: openraft on simulated time, our log's writer and store over a disk
-//! whose power can be cut, our state machine and its snapshots, behind a network that delays, loses and is cut.
+//! A deterministic, single-threaded simulation of the real consensus code: openraft on simulated time, Tollgate's log
+//! writer and store, and its state machine and snapshots. Disks lose power, and the network delays, drops and
+//! partitions.
 //!
 //! ```text
-//!  spenders ─┐                 ┌─ Wire ── delays, losses, cuts
-//!  editors ──┼─ ask ─▶ node ───┤
-//!  operator ─┘         ▲       └─ Raft ─▶ LogStore ─▶ Writer ─▶ MemoryDisk      crash: what was not synced is gone
-//!                      │            └───▶ Witnessed ─▶ StateMachine ─▶ Shelf ─▶ MemoryFolder
-//!               nemesis: crashes, cuts, moves leaders, loses a disk
+//!  spenders ─┐                    ┌─ NetworkEndpoint ── delays, losses, partitions
+//!  editors ──┼─ client ─▶ node ───┤
+//!  operator ─┘            ▲       └─ Raft ─▶ log store ─▶ writer ─▶ MemoryDisk     a crash loses unsynced data
+//!                         │            └───▶ observer ─▶ state machine ─▶ snapshots ─▶ MemoryFolder
+//!               nemesis: crashes, partitions, leader transfers, disk loss
 //! ```
 //!
-//! What is looked at while it runs: each index holds one entry and one state on all nodes, what a client was told of is what is
-//! there, no budget is exceeded, a current read misses nothing, no node stops by itself. And at the end, once all is mended:
-//! all nodes hold the same bytes, and the ledger has what clients did, each batch once.
+//! Checked during a run: all nodes have the same entry and state at each index, acknowledged writes are in the log, no
+//! budget is exceeded, linearizable reads are never stale, and no node fails fatally. Checked after the faults end: all
+//! nodes have identical state, and the ledger has each batch exactly once.
 
 mod ask;
 mod books;
@@ -38,23 +39,23 @@ use tollgate_ratelimit::fault::Fault;
 use self::world::World;
 use crate::properties::Violated;
 
-/// Things go wrong for so long.
+/// The duration of fault injection.
 const LENGTH_MS: u64 = 10_000;
 
-/// A guard that is taken away.
+/// A deliberate bug that the simulator must detect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Planted {
-    /// The log says that entries are durable before they are.
+    /// The log acknowledges entries before they are durable.
     AcknowledgeBeforeDurable,
-    /// A snapshot counts before it is on the disk.
+    /// A snapshot is used before it is synced to disk.
     SnapshotUnsynced,
     /// The ledger applies a batch that it has applied before.
     NoDeduplication,
-    /// A node whose disk was lost comes back with its old id.
+    /// A node that lost its disk rejoins with its old id.
     IdUsedAgain,
 }
 
-/// All of them.
+/// All planted faults.
 pub const ALL: [Planted; 4] = [
     Planted::AcknowledgeBeforeDurable,
     Planted::SnapshotUnsynced,
@@ -62,43 +63,43 @@ pub const ALL: [Planted; 4] = [
     Planted::IdUsedAgain,
 ];
 
-/// How a run went.
+/// The result of one run.
 #[derive(Debug)]
 pub struct Report {
-    /// What did not hold.
+    /// The first violation, if any.
     pub violated: Option<Violated>,
-    /// What happened.
+    /// Event counts.
     pub figures: Figures,
-    /// A checksum of all entries: the same seed makes the same ones.
+    /// A checksum of all log entries. The same seed gives the same checksum.
     pub entries: u32,
 }
 
-/// How often something happened.
+/// Event counts of one or more runs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Figures {
     /// Requests that a lease covered.
     pub requests: u64,
-    /// Proposals that were answered.
+    /// Acknowledged proposals.
     pub told: u64,
-    /// Proposals of which nobody knew what became of them, and which were asked again.
+    /// Attempts that had an unknown outcome and were retried.
     pub unknown: u64,
-    /// Resources edited.
+    /// Successful edits.
     pub edits: u64,
-    /// Reads that must be current.
+    /// Linearizable reads.
     pub reads: u64,
-    /// Machines that started.
+    /// Machine starts.
     pub starts: u64,
-    /// Machines that crashed.
+    /// Machine crashes.
     pub crashes: u64,
-    /// Wires that were cut.
+    /// Network partitions.
     pub cuts: u64,
-    /// Snapshots that came from another node.
+    /// Snapshots installed from another node.
     pub installed: u64,
-    /// Nodes that took another's place.
+    /// Nodes replaced after a disk loss.
     pub replaced: u64,
 }
 
-/// Runs a seed to its end, or to the first promise that does not hold. A panic is a violation as well.
+/// Runs a seed to completion or to the first violation. A panic counts as a violation.
 pub fn run(seed: u64, planted: Option<Planted>) -> Report {
     crate::planted::plant((planted == Some(Planted::NoDeduplication)).then_some(Fault::SequenceUnchecked));
     let world = World::new(seed, planted);
@@ -119,7 +120,7 @@ pub fn run(seed: u64, planted: Option<Planted>) -> Report {
 async fn drive(world: &World) {
     let voters = world.dice(|dice| dice.pick(&[3, 3, 3, 5]));
     if operator::found(world, voters).await.is_none() {
-        return world.fail(Violated::new("a cluster can be founded", "something was refused".to_owned()));
+        return world.fail(Violated::new("bootstrap succeeds", "a bootstrap step failed".to_owned()));
     }
     let spenders = (1..=4).map(|number| SimRuntime::spawn(spender::live(world.clone(), number)));
     let editors = ["one", "one", "two"].map(|name| SimRuntime::spawn(editor::live(world.clone(), name)));
@@ -140,7 +141,7 @@ async fn drive(world: &World) {
 }
 
 impl Figures {
-    /// Both together.
+    /// Adds the counts of another run.
     pub fn add(&mut self, other: Self) {
         let Self { requests, told, unknown, edits, reads, starts, crashes, cuts, installed, replaced } =
             other;

@@ -1,5 +1,5 @@
-//! What goes wrong, and when: machines crash, wires are cut one way or both, leadership moves, a disk is lost. Not more at once
-//! than what the cluster says it survives without losing anything; it may stand still meanwhile.
+//! Injects faults: crashes, one-way and two-way partitions, leader transfers and disk loss. The faults never exceed
+//! what the cluster must survive without losing data, but they may stop its progress.
 
 use openraft::AsyncRuntime;
 use openraft_rt_sim::{SimJoinHandle, SimRuntime};
@@ -9,10 +9,10 @@ use super::operator::replace;
 use super::world::{World, pause};
 use super::{Planted, health};
 
-/// An operator at work: a node is taking another's place.
+/// The task in which an operator replaces a node.
 pub(super) type Replacing = SimJoinHandle<Option<()>>;
 
-/// Breaks something now and then, for so long.
+/// Injects faults at random intervals for `length_ms`.
 pub(super) async fn run(world: &World, length_ms: u64) -> Option<Replacing> {
     let mut replacing = None;
     let (mean_ms, mut left_ms) = (world.dice(|dice| dice.between(150, 900)), length_ms);
@@ -77,7 +77,7 @@ fn isolate(world: &World, node: u64) {
     cut(world, &wires);
 }
 
-/// A disk may be lost once in a run: what was acknowledged is on a majority, so that one copy is left whatever else happens.
+/// Loses at most one disk per run. Acknowledged entries are on a majority, so at least one copy survives.
 async fn lose_disk(world: &World, node: u64) -> Option<Replacing> {
     let may = world.with(|world| !std::mem::replace(&mut world.a_disk_was_lost, true));
     if !may {

@@ -1,5 +1,5 @@
-//! What an operator and the leader's controller do: found the cluster, have nodes join it, and replace a node whose disk is
-//! lost by a new one with a new id.
+//! The actions of an operator and of the leader's controller: bootstrap the cluster, add nodes, and replace a node that
+//! lost its disk with one that has a new id.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
@@ -23,7 +23,8 @@ use super::world::{World, pause, within};
 
 const PATIENCE_MS: u64 = 3_000;
 
-/// A cluster of so many voters, with its budgets. None where something was found already.
+/// Bootstraps a cluster with `voters` voters and two budgets. Returns `None` if a step fails or the run has found a
+/// violation.
 pub(super) async fn found(world: &World, voters: usize) -> Option<()> {
     place(world, FIRST_NODE);
     start(world, FIRST_NODE).await;
@@ -44,7 +45,7 @@ pub(super) async fn found(world: &World, voters: usize) -> Option<()> {
     set_budget(world, "by the second", 300, Window::Fixed(second)).await
 }
 
-/// A new node: a new id, an empty disk, first of all a learner.
+/// Adds a learner with a new id and an empty disk.
 async fn join(world: &World) -> Option<u64> {
     let number = world.dice(|dice| dice.below(u64::MAX));
     let request = (u128::from(number) << 64 | 1).to_be_bytes();
@@ -57,7 +58,7 @@ async fn join(world: &World) -> Option<u64> {
     Some(node)
 }
 
-/// A node's disk is lost: it never comes back, and another takes its place.
+/// Replaces a node that lost its disk.
 pub(super) async fn replace(world: World, lost: u64) -> Option<()> {
     join(&world).await?;
     let voters = world.with(|world| {
@@ -78,7 +79,7 @@ async fn change_voters(world: &World, voters: &BTreeSet<u64>) -> Option<()> {
     .await
 }
 
-/// Has whoever leads do it, until it is done.
+/// Runs `action` on the current leader, retrying until it succeeds.
 async fn lead<F: Future<Output = bool> + Send>(world: &World, done: impl Fn(SimRaft) -> F) -> Option<()> {
     while !world.has_failed() {
         let known = world.all_running().into_iter().find_map(|(id, running)| {

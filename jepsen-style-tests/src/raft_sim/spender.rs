@@ -1,5 +1,5 @@
-//! A client that spends: the least wallet there can be. It opens a session and sends one batch after another; a batch that got
-//! no answer is sent again as it was, and sometimes one that was answered comes once more.
+//! A client with a minimal wallet. It opens a session and sends one batch at a time. It resends an unanswered batch
+//! unchanged, and occasionally resends one that was answered.
 
 use std::collections::BTreeMap;
 
@@ -16,22 +16,22 @@ use super::ask::propose;
 use super::world::{World, pause};
 use crate::properties::Violated;
 
-/// The most that one request costs.
+/// The maximum cost of a request.
 const MOST_TOKENS: u64 = 40;
 
-/// One client.
+/// A client that spends from leases.
 pub(super) struct Spender {
     world: World,
     name: String,
     session: SessionId,
     sequence: u64,
     leases: BTreeMap<BudgetId, Held>,
-    /// Since the last batch.
+    /// Usage since the last batch.
     row: Row,
     now: Timestamp,
 }
 
-/// What it has of one budget.
+/// The client's lease for one budget.
 #[derive(Clone, Copy)]
 struct Held {
     lease: LeaseState,
@@ -39,7 +39,7 @@ struct Held {
     returned: u64,
 }
 
-/// Lives until the run closes. Its last batch settles all and gives the rest back.
+/// Spends until the run ends. The last batch settles all usage and returns the rest.
 pub(super) async fn live(world: World, number: u8) {
     let Some(mut spender) = Spender::arrive(world, number).await else { return };
     while spender.world.is_open() {
@@ -72,7 +72,7 @@ impl Spender {
         Some(Self { world, name, session, sequence: 0, leases, row, now })
     }
 
-    /// Requests that its leases cover.
+    /// Simulates up to one request for each lease.
     fn spend(&mut self) {
         for (budget, held) in &mut self.leases {
             let left = held.lease.granted - held.settled - held.returned;
@@ -91,7 +91,7 @@ impl Spender {
         }
     }
 
-    /// What it has to say, with the next number.
+    /// Builds the next batch.
     fn batch(&mut self, keep: Keep) -> Batch {
         let budgets: Vec<BudgetId> = self.world.with(|world| world.books.limits.keys().copied().collect());
         let items = budgets.into_iter().filter_map(|budget| {
@@ -116,15 +116,15 @@ impl Spender {
         Batch { session: self.session, sequence: self.sequence, items, rows }
     }
 
-    /// Sends it until it is answered, and hears the answer.
+    /// Sends a batch until it is answered, and applies the response.
     async fn send(&mut self, batch: Batch) -> Option<()> {
         let answer = self.ask(&batch).await?;
         if self.world.dice(|dice| dice.chance(1, 12)) {
-            // A copy that was on its way for longer: it says nothing new, and is told nothing else.
+            // A delayed duplicate must get the same response.
             let again = self.ask(&batch).await?;
             if (again.verdict, &again.items) != (answer.verdict, &answer.items) {
                 let what = format!("{answer:?} and then {again:?}");
-                self.world.fail(Violated::new("a batch that comes again gets the same answer", what));
+                self.world.fail(Violated::new("batches are idempotent", what));
             }
         }
         self.now = answer.at;
@@ -146,7 +146,7 @@ impl Spender {
             }
             answers => {
                 let what = format!("batch {} of {:?}: {answers:?}", batch.sequence, batch.session);
-                self.world.fail(Violated::new("no batch is left out", what));
+                self.world.fail(Violated::new("batches apply in order", what));
                 None
             }
         }
@@ -157,7 +157,7 @@ impl Spender {
             Target::Current(name) | Target::Next(name) => name.budget,
             Target::Lease(id) => {
                 let known = self.leases.iter().find(|(_, held)| held.lease.lease == *id);
-                *known.expect("it asked for a lease that it has").0
+                *known.expect("batches name only known leases").0
             }
         };
         match answer {
@@ -167,14 +167,14 @@ impl Spender {
             }
             ItemAnswer::Closed => _ = self.leases.remove(&budget),
             ItemAnswer::Rejected(why) => {
-                self.world.fail(Violated::new("what a client says is taken", format!("{item:?}: {why:?}")));
+                self.world.fail(Violated::new("valid items are accepted", format!("{item:?}: {why:?}")));
             }
         }
     }
 }
 
 impl Held {
-    /// It gives back some of what it does not need where others wait, and all of it when it closes.
+    /// Builds the lease's batch item. Returns half of the remainder after a recall, and all of it when closing.
     fn say(&mut self, want: u64, keep: Keep) -> Item {
         let left = self.lease.granted - self.settled - self.returned;
         match keep {
@@ -206,6 +206,6 @@ fn only(applied: &Applied) -> Option<&Outcome> {
 }
 
 fn unexpected<T>(world: &World, applied: &Applied) -> Option<T> {
-    world.fail(Violated::new("a proposal is answered in kind", format!("{applied:?}")));
+    world.fail(Violated::new("the result matches the proposal", format!("{applied:?}")));
     None
 }

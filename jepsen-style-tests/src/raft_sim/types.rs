@@ -1,4 +1,4 @@
-//! openraft with a clock that the simulator moves. All else is as in a node.
+//! The openraft type configuration with simulated time. Everything else matches a real node.
 
 use openraft::impls::leader_id_std::LeaderId;
 use openraft_rt_sim::SimRuntime;
@@ -8,7 +8,7 @@ use tollgate_cluster::state::{Applied, Proposal};
 use super::witness::Witnessed;
 
 openraft::declare_raft_types!(
-    /// As [`Types`](tollgate_cluster::raft::types::Types), on simulated time.
+    /// Like [`Types`](tollgate_cluster::raft::types::Types), but on simulated time.
     pub SimTypes:
         D = Proposal,
         R = Applied,
@@ -18,5 +18,5 @@ openraft::declare_raft_types!(
         AsyncRuntime = SimRuntime,
 );
 
-/// A node's Raft.
+/// A simulated node's Raft instance.
 pub(super) type SimRaft = openraft::Raft<SimTypes, Witnessed>;

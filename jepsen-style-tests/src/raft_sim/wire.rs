@@ -1,5 +1,5 @@
-//! The network: every message takes its time, may get lost, and does not pass where the wire is cut. Neither a request nor an
-//! answer passes to or from a run that has ended.
+//! The simulated Raft network. Messages are delayed, may be lost, and do not cross partitions. No message travels to or
+//! from a run that has crashed.
 
 use std::error::Error;
 use std::fmt::Display;
@@ -24,7 +24,7 @@ use super::world::{Running, World, pause, within};
 
 type Failed = RPCError<SimTypes>;
 
-/// A run's end of all its wires.
+/// The network endpoint of one run of a node.
 #[derive(Clone)]
 pub(super) struct Wire {
     pub(super) world: World,
@@ -32,7 +32,7 @@ pub(super) struct Wire {
     pub(super) run: u64,
 }
 
-/// A wire to one other node.
+/// A connection to one other node.
 pub(super) struct Link {
     wire: Wire,
     to: u64,
@@ -47,7 +47,7 @@ impl RaftNetworkFactory<SimTypes> for Wire {
 }
 
 impl Link {
-    /// Asks the other node, and hears its answer within so long, or nothing.
+    /// Performs an RPC on the other node, with a timeout.
     async fn call<T: Send, E: Error, F>(
         &self,
         patience: Duration,
@@ -60,20 +60,20 @@ impl Link {
         let answered = within(patience_ms, async {
             self.pass(self.wire.node, self.to).await;
             let Some(running) = self.wire.world.running(self.to) else {
-                return Err(unreachable("nobody listens there"));
+                return Err(unreachable("the target is not running"));
             };
             let run = running.run;
             let answer = ask(running).await.map_err(|error| network(&error))?;
             if !self.wire.world.is_running(self.to, run) {
-                return Err(unreachable("it has crashed"));
+                return Err(unreachable("the target crashed"));
             }
             self.pass(self.to, self.wire.node).await;
             Ok(answer)
         });
-        answered.await.unwrap_or_else(|| Err(network(&"no answer came")))
+        answered.await.unwrap_or_else(|| Err(network(&"the request timed out")))
     }
 
-    /// Waits for a message to arrive: for ever if it does not, or if who sends or gets it has ended.
+    /// Waits for a message to arrive. Never returns if the message is lost or this endpoint's run has crashed.
     async fn pass(&self, from: u64, to: u64) {
         let arrives = self.wire.world.travel(from, to).await;
         if !arrives || !self.wire.world.is_running(self.wire.node, self.wire.run) {
@@ -98,7 +98,7 @@ impl RaftNetworkV2<SimTypes> for Link {
         rpc: AppendEntriesRequest<SimTypes>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<SimTypes>, Failed> {
-        // TCP would send a lost message again by then.
+        // TCP would have retransmitted a lost message by this time.
         let patience = option.soft_ttl().min(self.wire.world.round_trip() + Duration::from_millis(75));
         self.call(patience, |to| async move { to.raft.append_entries(rpc).await }).await
     }
@@ -130,7 +130,7 @@ impl RaftNetworkV2<SimTypes> for Link {
         let mut bytes = Vec::new();
         file.read_to_end(&mut bytes).map_err(|error| network(&error))?;
         let ask = |to: Running| async move {
-            pause(bytes.len() as u64 / 10_000).await; // On its way at ten megabytes a second.
+            pause(bytes.len() as u64 / 10_000).await; // Transfer time at 10 MB/s.
             let received = to.shelf.begin().and_then(|mut part| {
                 part.write_all(&bytes)?;
                 part.finish()

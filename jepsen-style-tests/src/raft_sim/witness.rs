@@ -1,5 +1,5 @@
-//! Who sees every entry that any node applies: each index holds one entry, whoever applies it and however often, the state
-//! after it is the same everywhere, and what a client was told is what it holds.
+//! Observes every entry that any node applies. Checks that each index always has the same entry, that the resulting
+//! state is the same on all nodes, and that acknowledged proposals are in the log.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -22,14 +22,14 @@ type Payload = EntryPayload<Proposal, u64, Member>;
 /// States are compared after each entry whose index is a multiple of this.
 const LOOK_EVERY: u64 = 8;
 
-/// What was seen.
+/// Checksums of the entries and states that nodes have produced.
 #[derive(Default)]
 pub(super) struct Witness {
-    /// By index: the entry's checksum.
+    /// The checksum of the entry at each index.
     entries: BTreeMap<u64, u32>,
-    /// By index: the checksum of the state after it.
+    /// The checksum of the state after each index.
     states: BTreeMap<u64, u32>,
-    /// The last entry that a client was told of.
+    /// The highest index that was acknowledged to a client.
     pub(super) last_told: u64,
     pub(super) told: u64,
 }
@@ -37,7 +37,7 @@ pub(super) struct Witness {
 impl Witness {
     /// A checksum of all entries.
     pub(super) fn sum(&self) -> u32 {
-        crc32fast::hash(&postcard::to_allocvec(&self.entries).expect("memory"))
+        crc32fast::hash(&postcard::to_allocvec(&self.entries).expect("a Vec cannot fail"))
     }
 
     fn entry(&mut self, index: u64, sum: u32) -> Result<(), Violated> {
@@ -45,7 +45,7 @@ impl Witness {
         if seen == sum {
             return Ok(());
         }
-        Err(Violated::new("one entry an index", format!("{index} was applied as two different entries")))
+        Err(Violated::new("one entry per index", format!("index {index} has two different entries")))
     }
 
     fn state(&mut self, index: u64, sum: u32) -> Result<(), Violated> {
@@ -53,31 +53,30 @@ impl Witness {
         if seen == sum {
             return Ok(());
         }
-        Err(Violated::new("one state on all nodes", format!("two states after entry {index}")))
+        Err(Violated::new("replicas agree", format!("states differ after entry {index}")))
     }
 
-    /// A client was told that its proposal is that entry.
+    /// Checks that the entry at `at` is the proposal that was acknowledged to a client.
     pub(super) fn told(&mut self, at: LogPosition, proposal: &Proposal) -> Result<(), Violated> {
         self.told += 1;
         self.last_told = self.last_told.max(at.index);
         if self.entries.get(&at.index) == Some(&sum_of(at, &EntryPayload::Normal(proposal.clone()))) {
             return Ok(());
         }
-        let what = format!("a client was told that entry {at} is its own; another was applied");
-        Err(Violated::new("what was acknowledged stays", what))
+        let what = format!("a proposal was acknowledged as entry {at}, but another one was applied");
+        Err(Violated::new("acknowledged writes are durable", what))
     }
 }
 
 fn sum_of(at: LogPosition, payload: &Payload) -> u32 {
-    crc32fast::hash(&postcard::to_allocvec(&(at, payload)).expect("memory"))
+    crc32fast::hash(&postcard::to_allocvec(&(at, payload)).expect("a Vec cannot fail"))
 }
 
-/// The checksum of a state.
 fn sum_of_state(state: &State) -> u32 {
-    crc32fast::hash(&state.write(Vec::new(), Vec::new()).expect("memory"))
+    crc32fast::hash(&state.write(Vec::new(), Vec::new()).expect("a Vec cannot fail"))
 }
 
-/// A node's state machine, with the witness beside it.
+/// A node's state machine, wrapped so that the observer sees everything it applies.
 pub(super) struct Witnessed {
     pub(super) machine: StateMachine,
     pub(super) world: World,
@@ -86,7 +85,7 @@ pub(super) struct Witnessed {
 }
 
 impl Witnessed {
-    /// An error where this run's machine has crashed: nothing that it does counts any more.
+    /// Fails if this run's machine has crashed, so that the run has no further effect.
     fn expect_running(&self) -> io::Result<()> {
         if self.world.is_running(self.node, self.run) {
             return Ok(());

@@ -1,4 +1,4 @@
-//! What all tasks of a run share: the dice, the network as it is now, the machines, and what was found.
+//! The state that all tasks of a run share: the random generator, the network, the machines and the results.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
@@ -22,10 +22,10 @@ use crate::properties::Violated;
 use crate::real::history::History;
 use crate::sim::dice::Dice;
 
-/// Cluster time when a run begins.
+/// Cluster time at the start of a run.
 const EPOCH_MS: u64 = 1_800_000_000_000;
 
-/// A run's world. Clones are the same world.
+/// A handle to the shared state of a run.
 #[derive(Clone)]
 pub(super) struct World {
     inner: Arc<Mutex<Inner>>,
@@ -38,11 +38,11 @@ pub(super) struct Inner {
     pub(super) machines: BTreeMap<u64, Machine>,
     pub(super) witness: Witness,
     pub(super) books: Books,
-    /// Edits and reads, as those of real nodes are noted.
+    /// Edits and reads, in the history format of the `real` tests.
     pub(super) history: History,
     pub(super) figures: Figures,
     pub(super) violated: Option<Violated>,
-    /// Clients end what they are at, and begin nothing.
+    /// Clients finish their current operation and start no new one.
     pub(super) closing: bool,
     pub(super) a_disk_was_lost: bool,
     snapshot_every: u64,
@@ -51,31 +51,31 @@ pub(super) struct Inner {
 /// The network between nodes.
 #[derive(Default)]
 pub(super) struct Wires {
-    /// From one to another: nothing arrives.
+    /// Blocked directions, as `(from, to)`.
     pub(super) cut: BTreeSet<(u64, u64)>,
     pub(super) loss_percent: u64,
     pub(super) most_delay_ms: u64,
-    /// What every message takes on top.
+    /// A fixed one-way latency, added to every message.
     pub(super) distance_ms: u64,
 }
 
-/// A node's machine, and what outlives its crashes.
+/// A node's machine, with the disks that survive its crashes.
 #[derive(Default)]
 pub(super) struct Machine {
     pub(super) log: MemoryDisk,
     pub(super) snapshots: MemoryFolder,
-    /// How often it was started.
+    /// Identifies the current run. Every start and every crash increments it.
     pub(super) run: u64,
     pub(super) up: Option<Running>,
-    /// How far its clock is off.
+    /// The offset of its clock.
     pub(super) skew_ms: i64,
-    /// How long a sync takes, at most.
+    /// The maximum duration of a sync.
     pub(super) sync_ms: u64,
-    /// Its disk was lost, or it was removed: it does not come back.
+    /// The machine lost its disk and never restarts.
     pub(super) gone: bool,
 }
 
-/// A node that runs.
+/// A running node.
 #[derive(Clone)]
 pub(super) struct Running {
     pub(super) raft: SimRaft,
@@ -105,7 +105,7 @@ impl World {
         Self { inner: Arc::new(Mutex::new(inner)) }
     }
 
-    /// Looks at the world, or changes it. No task waits meanwhile.
+    /// Runs `change` with the state locked.
     pub(super) fn with<T>(&self, change: impl FnOnce(&mut Inner) -> T) -> T {
         change(&mut self.inner.lock().unwrap_or_else(PoisonError::into_inner))
     }
@@ -114,7 +114,7 @@ impl World {
         self.with(|world| throw(&mut world.dice))
     }
 
-    /// The first promise that was found broken is what the run reports.
+    /// Records a violation. The run reports only the first one.
     pub(super) fn fail(&self, violated: Violated) {
         self.with(|world| _ = world.violated.get_or_insert(violated));
     }
@@ -125,7 +125,7 @@ impl World {
         }
     }
 
-    /// Whether clients should begin something new.
+    /// Whether clients may start new operations.
     pub(super) fn is_open(&self) -> bool {
         self.with(|world| !world.closing && world.violated.is_none())
     }
@@ -138,12 +138,12 @@ impl World {
         self.with(|world| world.machines.get(&node)?.up.clone())
     }
 
-    /// Whether that run of the machine goes on, started or just starting.
+    /// Whether this run of the machine is still starting or running.
     pub(super) fn is_running(&self, node: u64, run: u64) -> bool {
         self.with(|world| world.machines.get(&node).is_some_and(|machine| machine.run == run))
     }
 
-    /// All nodes that run.
+    /// All running nodes.
     pub(super) fn all_running(&self) -> Vec<(u64, Running)> {
         self.with(|world| {
             let up = world.machines.iter().filter_map(|(id, machine)| Some((*id, machine.up.clone()?)));
@@ -151,7 +151,7 @@ impl World {
         })
     }
 
-    /// The clock of a node, as it stamps proposals.
+    /// A node's skewed clock, which timestamps its proposals.
     pub(super) fn clock(&self, node: u64) -> Timestamp {
         let skew_ms = self.with(|world| world.machines.get(&node).map_or(0, |machine| machine.skew_ms));
         Timestamp((EPOCH_MS + now_ms()).saturating_add_signed(skew_ms))
@@ -161,34 +161,34 @@ impl World {
         self.with(|world| world.snapshot_every)
     }
 
-    /// As a node would measure it.
+    /// The round-trip time as a node would measure it.
     pub(super) fn round_trip(&self) -> Duration {
         self.with(|world| Duration::from_millis(2 * world.wires.distance_ms + world.wires.most_delay_ms))
     }
 
-    /// A message's way; whether it arrives.
+    /// Waits for a message's latency and returns whether the message arrives.
     pub(super) async fn travel(&self, from: u64, to: u64) -> bool {
         let (delay_ms, lost) = self.with(|world| {
             let delay_ms = world.wires.distance_ms + world.dice.between(1, world.wires.most_delay_ms.max(1));
             (delay_ms, world.dice.chance(world.wires.loss_percent, 100))
         });
         pause(delay_ms).await;
-        // A cut holds up what is on its way, too.
+        // A partition also drops messages that are already in transit.
         !lost && self.with(|world| !world.wires.cut.contains(&(from, to)))
     }
 }
 
-/// Since the run began.
+/// Simulated time since the start of the run.
 pub(super) fn now_ms() -> u64 {
     u64::try_from(SimInstant::now().elapsed_since_start().as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Waits on the simulated clock.
+/// Sleeps on the simulated clock.
 pub(super) async fn pause(ms: u64) {
     SimRuntime::sleep(Duration::from_millis(ms)).await;
 }
 
-/// What comes of it within so long; None if nothing does.
+/// Awaits `future` for at most `ms` of simulated time.
 pub(super) async fn within<T>(ms: u64, what: impl Future<Output = T> + Send) -> Option<T> {
     SimRuntime::timeout(Duration::from_millis(ms), what).await.ok()
 }

@@ -1,5 +1,5 @@
-//! The command: one run, or one for each of many seeds, some of them side by side. Those are processes of their own, so that a run
-//! that breaks off takes nothing with it.
+//! The entry point of `real`: one run, or one per seed, optionally in parallel. Each run is a separate process, so that
+//! a failed run cannot affect the others.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -14,12 +14,12 @@ use super::schedule::Kind;
 use super::wish::{USAGE, Wish};
 use super::{relay, single};
 
-/// The first word of the process that carries packets.
+/// The first argument of the packet relay process.
 pub(super) const RELAY: &str = "relay";
-/// It could not be tried.
+/// The exit code when the test could not be run.
 const UNTRIED: u8 = 2;
 
-/// Does what the command line asks for: 0 if all promises hold, 1 if one is broken, 2 if it can't be tried.
+/// Runs the command. Exits with 0 if all properties hold, 1 if one is violated, and 2 if the test cannot run.
 pub fn main(words: &[String]) -> ExitCode {
     let runtime = match tokio::runtime::Runtime::new() {
         Ok(runtime) => runtime,
@@ -29,7 +29,7 @@ pub fn main(words: &[String]) -> ExitCode {
         if let [word, nodes] = words
             && word == RELAY
         {
-            let nodes = nodes.parse().map_err(|_| "expected how many nodes")?;
+            let nodes = nodes.parse().map_err(|_| "expected the number of nodes")?;
             return relay::run(nodes).await.map(|()| 0);
         }
         let wish = Wish::read(words).map_err(|problem| format!("{problem}\n{USAGE}"))?;
@@ -64,15 +64,15 @@ async fn start(mut wish: Wish) -> Result<u8, String> {
         stream::iter(first..last).map(|seed| run(wish, seed, possible, out)).buffer_unordered(wish.at_once);
     let told = runs.fold(Told::default(), |told, ended| async move { told.and(ended) });
     tokio::select! {
-        told = told => {
-            println!("{} runs: {} hold, {} broken, {} could not be tried", told.all(), told.whole, told.broken, told.untried);
-            Ok(u8::from(told.broken + told.untried > 0))
+        totals = told => {
+            println!("{} runs: {} passed, {} failed, {} could not run", totals.all(), totals.whole, totals.broken, totals.untried);
+            Ok(u8::from(totals.broken + totals.untried > 0))
         }
         interrupted = signals.any() => Ok(interrupted),
     }
 }
 
-/// How runs ended.
+/// The number of runs with each result.
 #[derive(Clone, Copy, Debug, Default)]
 struct Told {
     whole: u64,
@@ -95,15 +95,15 @@ impl Told {
     }
 }
 
-/// One run with its own folder, of which only the page and what was printed stay if all is well.
+/// Runs one seed in its own directory. If it passes, only the report and the console output are kept.
 async fn run(wish: &Wish, seed: u64, possible: &[Kind], out: &Path) -> Option<i32> {
     let (folder, printed) = (out.join(format!("seed-{seed}")), out.join(format!("seed-{seed}.txt")));
-    let options = wish.options(&wish.plan(seed, possible));
+    let args = wish.options(&wish.plan(seed, possible));
     let log = File::create(&printed).ok()?;
     let mut command = Command::new(std::env::current_exe().ok()?);
-    command.args(options).arg("--out").arg(&folder).stdin(Stdio::null());
+    command.args(args).arg("--out").arg(&folder).stdin(Stdio::null());
     let mut child = command.stdout(log.try_clone().ok()?).stderr(log).spawn().ok()?;
-    // If this is dropped, the run is told to end, and tidies up.
+    // If this future is dropped, the child gets SIGTERM and cleans up.
     let _end = End(child.id()?);
     let code = child.wait().await.ok()?.code();
     let text = fs::read_to_string(&printed).unwrap_or_default();
@@ -113,7 +113,7 @@ async fn run(wish: &Wish, seed: u64, possible: &[Kind], out: &Path) -> Option<i3
         match code {
             Some(0) => "holds".to_owned(),
             Some(1) => format!("{}; {}", broken.join(", "), printed.display()),
-            _ => format!("could not be tried: {}", text.lines().last().unwrap_or_default()),
+            _ => format!("could not run: {}", text.lines().last().unwrap_or_default()),
         }
     );
     if code == Some(0) {

@@ -1,4 +1,4 @@
-//! One request, one connection, one answer within its time, or none.
+//! A minimal HTTP client: one request per connection, with a timeout.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -14,33 +14,33 @@ use serde_json::Value;
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
-/// What the nodes' admin API asks for.
+/// The token for the nodes' admin API.
 pub(super) const ADMIN_TOKEN: &str = "token-of-the-run";
-/// What the provider is shown.
+/// The API key that nodes send to the provider.
 pub(super) const PROVIDER_KEY: &str = "key-at-the-provider";
-/// YAML, as the admin API wants to be told.
+/// The content type of admin API requests.
 pub(super) const YAML: &str = "application/yaml";
-/// Between two pieces of a slow client.
+/// The delay between two chunks of a slow client.
 const SLOW: Duration = Duration::from_millis(60);
 const PIECES: usize = 4;
 
-/// A whole answer.
+/// A complete response.
 pub(super) struct Answer {
     pub(super) status: u16,
     body: Bytes,
 }
 
-/// How a client sends and reads.
+/// How fast a client sends and reads.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Pace {
-    /// At once.
+    /// Without delays.
     #[default]
     Swift,
-    /// In pieces, with pauses between them.
+    /// In chunks, with a delay between them.
     Slow,
 }
 
-/// What is sent.
+/// A request to send.
 #[derive(Clone, Debug)]
 pub(super) struct Ask<'a> {
     pub(super) method: &'static str,
@@ -52,14 +52,14 @@ pub(super) struct Ask<'a> {
 }
 
 impl<'a> Ask<'a> {
-    /// A look at the admin API.
+    /// A GET request for the admin API.
     pub(super) fn admin(path: &'a str) -> Self {
         Self { method: "GET", path, token: ADMIN_TOKEN, kind: YAML, body: String::new(), pace: Pace::Swift }
     }
 }
 
 impl Answer {
-    /// Null where it is no JSON.
+    /// The body as JSON, or null if it is not valid JSON.
     pub(super) fn json(&self) -> Value {
         serde_json::from_slice(&self.body).unwrap_or(Value::Null)
     }
@@ -69,7 +69,7 @@ impl Answer {
     }
 }
 
-/// None: nobody was there, the answer broke off, or it took too long.
+/// Sends a request. Returns `None` if the connection fails, the response is incomplete, or the timeout expires.
 pub(super) async fn send(to: SocketAddr, ask: &Ask<'_>, within: Duration) -> Option<Answer> {
     timeout(within, exchange(to, ask)).await.ok()?
 }
@@ -85,18 +85,18 @@ async fn exchange(to: SocketAddr, ask: &Ask<'_>) -> Option<Answer> {
         .header("content-type", ask.kind)
         .header("content-length", ask.body.len())
         .body(Box::pin(StreamBody::new(pieces(ask.body.clone(), ask.pace))))
-        .expect("a request of plain words");
-    let answer = async {
+        .expect("the method, path and headers are valid");
+    let result = async {
         let response = sender.send_request(request).await.ok()?;
         let status = response.status().as_u16();
         let body = read(response.into_body(), ask.pace).await?;
         Some(Answer { status, body })
     };
-    tokio::pin!(answer);
+    tokio::pin!(result);
     tokio::select! {
-        answer = &mut answer => answer,
-        // The connection may end as soon as the last byte is read.
-        _ended = connection => answer.await,
+        result = &mut result => result,
+        // The connection may close as soon as the last byte is read.
+        _ended = connection => result.await,
     }
 }
 

@@ -1,7 +1,7 @@
-//! A disk of a node's own, small enough to be filled: a file system in a file that lies on another one, in memory. A full upper one
-//! is a full disk. A full lower one is a disk that fails: what is new can't be written, though there seems to be room.
+//! A small disk per node, for disk faults: an ext4 image on a tmpfs. Filling the ext4 file system simulates a full
+//! disk. Filling the tmpfs simulates a failing disk: new writes fail although space appears to be free.
 //!
-//! Mounts are those of the clients' host alone, from where nodes are started, and go with it.
+//! The mounts exist only in the mount namespace of the clients' host, which starts the nodes, and disappear with it.
 
 use std::fs::{self, File};
 use std::io::Write as _;
@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use super::network::run;
 
-/// Several times what a node keeps under this load.
+/// Several times the data that a node stores under this load.
 const SIZE: u64 = 96 << 20;
 const UNDER: &str = "size=104m";
 const BALLAST: &str = "ballast";
@@ -20,13 +20,13 @@ pub(super) struct Disk {
     over: PathBuf,
 }
 
-/// Lets mounts that come and go later reach the hosts that were made before.
+/// Makes later mounts and unmounts propagate to hosts that already exist.
 pub(super) fn share() -> Result<(), String> {
     run("mount", &["--make-rshared", "/"])
 }
 
 impl Disk {
-    /// Makes one, which is seen at `over`.
+    /// Creates a disk and mounts it at `mount_point`.
     pub(super) fn make(over: &Path) -> Result<Self, String> {
         let disk = Self { under: over.with_extension("disk"), over: over.to_owned() };
         let folder =
@@ -42,26 +42,26 @@ impl Disk {
         Ok(disk)
     }
 
-    /// Nothing more has room.
+    /// Uses up all free space.
     pub(super) fn fill(&self) {
         fill(&self.over.join(BALLAST));
     }
 
-    /// There is room again.
+    /// Frees the space that `fill` used.
     pub(super) fn make_room(&self) -> Result<(), String> {
         remove(&self.over.join(BALLAST))
     }
 
-    /// What is new can't be written from now on.
+    /// Makes new writes fail.
     pub(super) fn fail(&self) {
         fill(&self.under.join(BALLAST));
     }
 
-    /// Mends it while nobody uses it, as an operator does: what was written before is there.
+    /// Repairs the unused disk with fsck, as an operator would. Earlier writes are preserved.
     pub(super) fn repair(&self) -> Result<(), String> {
         remove(&self.under.join(BALLAST))?;
         run("umount", &[&text(&self.over)])?;
-        // It answers 1 where it had something to do.
+        // fsck exits with 1 if it corrected errors.
         let _checked = run("fsck.ext4", &["-p", &text(&self.image())]);
         self.mount()
     }
@@ -75,7 +75,7 @@ impl Disk {
     }
 }
 
-/// Writes until nothing more has room.
+/// Writes to `path` until the file system is full.
 fn fill(path: &Path) {
     let Ok(mut file) = File::create(path) else { return };
     for piece in [vec![1; 1 << 20], vec![1; 1 << 12], vec![1; 1]] {

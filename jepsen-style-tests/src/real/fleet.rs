@@ -1,5 +1,5 @@
-//! The running nodes, with what faults need of them: whoever does something to a process has its node for that long, so that two
-//! faults at once never start or stop the same one.
+//! The running nodes. A fault locks a node while it acts on the process, so that overlapping faults never start or stop
+//! the same one.
 
 use std::time::Duration;
 
@@ -15,17 +15,17 @@ use super::network::signal;
 use super::relay;
 use super::schedule::Line;
 
-/// Longer than a node waits for answers under way.
+/// Longer than a node waits for in-flight requests at shutdown.
 pub(super) const STOP: Duration = Duration::from_secs(45);
-/// For a node that starts to serve.
+/// The time allowed for a node to become ready.
 const START: Duration = Duration::from_secs(20);
 const LOOK: Duration = Duration::from_millis(200);
 
-/// All of them.
+/// All nodes of a run.
 pub(super) struct Fleet {
     pub(super) site: Site,
     nodes: Vec<Mutex<Node>>,
-    /// By place, where disks are to fail.
+    /// The disk of each node. Empty unless disk faults are enabled.
     pub(super) disks: Vec<Disk>,
     relay: Mutex<ChildStdin>,
 }
@@ -42,7 +42,7 @@ impl Fleet {
         Self { site, nodes: Vec::new(), disks, relay: Mutex::new(relay) }
     }
 
-    /// Starts the next one.
+    /// Starts the next node.
     pub(super) fn add(&mut self) -> Result<(), String> {
         let version = if self.site.older.is_some() { Version::Older } else { Version::Tried };
         let place = self.nodes.len();
@@ -51,33 +51,33 @@ impl Fleet {
         Ok(())
     }
 
-    /// A node, once nobody else does anything to it.
+    /// Locks a node, waiting until no other fault is using it.
     pub(super) async fn node(&self, place: usize) -> MutexGuard<'_, Node> {
         self.nodes[place].lock().await
     }
 
-    /// A node's line is as it is without faults.
+    /// Restores a node's link to its fault-free state.
     pub(super) async fn usual_line(&self, place: usize) -> Result<(), String> {
         self.line(place, relay::NEAR).await?;
         let network = &self.site.network;
         if self.site.distance_ms > 0 { network.by_relay(place) } else { network.directly(place) }
     }
 
-    /// A node's process, unless a fault has it.
+    /// A node's process id, or `None` while a fault has the node locked.
     pub(super) fn process(&self, place: usize) -> Option<u32> {
         self.nodes[place].try_lock().ok()?.process.id()
     }
 
-    /// Says how a node's line is, where it leads by the relay.
+    /// Sets the quality of a node's link. It applies while the link goes through the relay.
     pub(super) async fn line(&self, place: usize, line: Line) -> Result<(), String> {
-        // From one node to another there are two lines.
+        // A packet between two nodes crosses two links, so each adds half of the distance.
         let told = relay::told(place, Line { delay_ms: line.delay_ms + self.site.distance_ms / 2, ..line });
         self.relay
             .lock()
             .await
             .write_all(told.as_bytes())
             .await
-            .map_err(|error| format!("the relay: {error}"))
+            .map_err(|error| format!("cannot write to the relay: {error}"))
     }
 }
 
@@ -86,20 +86,20 @@ impl Node {
         self.process.kill().await.map_err(|error| self.problem(&error))
     }
 
-    /// Starts it with the data that it has.
+    /// Starts the node with its existing data.
     pub(super) fn start(&mut self, site: &Site) -> Result<(), String> {
         self.process = site.start_node(self.place, self.version)?;
         Ok(())
     }
 
-    /// Stops it as an operator does. What does not end is killed: the promises say what clients had of it.
+    /// Stops the node gracefully, and kills it if it does not exit in time. The properties check the effect on clients.
     pub(super) async fn stop(&mut self) -> Result<(), String> {
         self.tell("-TERM")?;
         if self.ends_within(STOP).await { Ok(()) } else { self.kill().await }
     }
 
     pub(super) fn tell(&self, which: &str) -> Result<(), String> {
-        // One that ended by itself has no id; the promises say what that means.
+        // A process that has exited has no id. The properties detect the consequences.
         self.process.id().map_or(Ok(()), |process| signal(which, &process.to_string()))
     }
 
@@ -107,7 +107,7 @@ impl Node {
         timeout(time, self.process.wait()).await.is_ok()
     }
 
-    /// Waits until it serves, or not for ever: others may be away.
+    /// Waits until the node is ready. Gives up after a timeout, because the other nodes may be unavailable.
     pub(super) async fn serves(&self) {
         let deadline = Instant::now() + START;
         while !is_up(self.place).await && Instant::now() < deadline {
@@ -115,7 +115,7 @@ impl Node {
         }
     }
 
-    /// A new one takes the place of a node that is no more, with another folder.
+    /// Deletes the node's data and starts a new node at the same index.
     pub(super) fn replace(&mut self, site: &Site) -> Result<(), String> {
         let data = site.data(self.place);
         std::fs::remove_dir_all(&data).map_err(|error| format!("{}: {error}", data.display()))?;
@@ -127,13 +127,13 @@ impl Node {
     }
 }
 
-/// Whether it says that it serves.
+/// Whether the node's `/readyz` returns 200.
 pub(super) async fn is_up(place: usize) -> bool {
     let answer = client::send(admin(place), &Ask::admin("/readyz"), Duration::from_secs(1)).await;
     answer.is_some_and(|answer| answer.status == 200)
 }
 
-/// The number by which others know the node of a place.
+/// The cluster id of the node at `index`, according to the node at `source`.
 pub(super) async fn id_of(place: usize, asked: usize) -> Option<u64> {
     let listed = shown(asked, "/v1/nodes").await;
     let name = format!("node-{place}");

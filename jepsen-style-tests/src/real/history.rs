@@ -1,253 +1,255 @@
-//! What was seen of a run: plain values that the promises judge and the page shows. Times are milliseconds from its beginning.
+//! The history of a run, as plain data for the properties and the report. Times are in milliseconds since the start of
+//! the run.
 
 use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-/// All that was noted.
+/// Everything that was recorded during a run.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct History {
-    /// So many nodes, known by their places from 0.
+    /// The number of nodes, which are indexed from 0.
     pub nodes: usize,
-    /// When it began, in milliseconds since 1970.
+    /// The start of the run, in Unix milliseconds.
     pub began_ms: u64,
-    /// How long clients sent.
+    /// The duration of the load.
     pub lasted_ms: u64,
-    /// What happened to nodes, by when it began.
+    /// The injected faults, sorted by start time.
     pub faults: Vec<Struck>,
-    /// What clients sent.
+    /// The clients' requests.
     pub requests: Vec<Request>,
-    /// Each new limit of the scarce budget that was asked for. The first is that of the beginning.
+    /// Each attempt to change the scarce budget's limit. The first element is the initial limit.
     pub changes: Vec<Change>,
-    /// What was switched off and on again.
+    /// Each attempt to disable or enable the guest key or the swing budget.
     pub switches: Vec<Switch>,
-    /// What `/readyz` and `/healthz` said.
+    /// The results of `/readyz` and `/healthz`.
     pub probes: Vec<Probe>,
-    /// Who led, as nodes said.
+    /// The leaders that nodes reported.
     pub leaders: Vec<Leader>,
-    /// Answers that were promised to be current.
+    /// Reads of the configuration revision and of the ledger.
     pub reads: Vec<Read>,
-    /// What the provider had produced, time after time.
+    /// Periodic samples of the provider's token count.
     pub spendings: Vec<Spending>,
-    /// For each model, what the provider did. Each node, budget and moment has a model of its own.
+    /// The provider's usage per model. Each combination of budget, node and time slice has its own model name.
     pub truth: BTreeMap<String, Produced>,
-    /// For each model, what the ledger says in the end.
+    /// The ledger's usage per model at the end of the run.
     pub ledger: BTreeMap<String, Booked>,
-    /// The limit that each node knows in the end. None: it did not answer.
+    /// Each node's limit for the scarce budget at the end of the run, or `None` if the node did not respond.
     pub limits: Vec<Option<u64>>,
-    /// Where a log has a secret.
+    /// The log lines that contain a secret.
     pub secrets: Vec<String>,
-    /// One for each minute.
+    /// Resource usage, sampled once a minute.
     pub footprints: Vec<Footprint>,
-    /// Between any two nodes, one way.
+    /// The one-way latency between regions.
     pub distance_ms: u64,
 }
 
-/// The most that a node took of its machine.
+/// The highest resource usage of any node.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub struct Footprint {
-    /// Resident.
+    /// Resident memory.
     pub memory_kib: u64,
-    /// Its data folder.
+    /// The size of the data directory.
     pub data_kib: u64,
 }
 
-/// A fault that happened.
+/// A fault that was injected.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Struck {
-    /// When it began.
+    /// When the fault started.
     pub from_ms: u64,
-    /// When it was mended.
+    /// When the fault was repaired.
     pub until_ms: u64,
-    /// In words.
+    /// A description of the fault.
     pub what: String,
-    /// To whom.
+    /// The affected nodes.
     pub nodes: Vec<usize>,
-    /// Whether their processes stood still or were gone for some of the time.
+    /// Whether their processes were paused or down for part of the time.
     pub stops: bool,
-    /// Whether they lost what nobody else had yet.
+    /// Whether they lost data that was not replicated yet.
     pub lost_data: bool,
 }
 
-/// Which budget pays. Its consumer and user have the same name.
+/// The budget that pays for a request. Its consumer and user have the same name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Budget {
-    /// A strict one of an organization that is smaller than what clients want, and grows.
+    /// A strict organization budget that is below demand and is raised regularly.
     Scarce,
-    /// One without end.
+    /// A budget that is never exhausted.
     Ample,
-    /// A strict one for a single user of the scarce one's organization: both pay.
+    /// A strict budget for one user in the scarce budget's organization. Both budgets pay.
     Inner,
-    /// One that may be passed by a stated amount for each node.
+    /// A budget that each node may exceed by a fixed amount.
     Bounded,
-    /// A strict one for each minute.
+    /// A strict per-minute budget.
     Brief,
-    /// One whose limit is next to nothing for a while.
+    /// A budget whose limit is periodically lowered to almost zero.
     Swing,
 }
 
-/// How a request ended for its client.
+/// The outcome of a request, as the client saw it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum End {
-    /// A whole answer of so many tokens.
+    /// A complete response with this many tokens.
     Served(u64),
-    /// No, as the budget has nothing left.
+    /// Refused because the budget is exhausted.
     Refused,
-    /// Another status.
+    /// Any other status code.
     Failed(u16),
-    /// No answer, or half of one.
+    /// No response, or an incomplete one.
     Lost,
-    /// The client went away before the end, as it had meant to.
+    /// The client disconnected on purpose before the response ended.
     Left,
 }
 
-/// A chat that a client sent.
+/// A chat request that a client sent.
 #[derive(Clone, Debug, Serialize)]
 pub struct Request {
     /// When it was sent.
     pub from_ms: u64,
     /// When it ended.
     pub until_ms: u64,
-    /// To whom.
+    /// The node that it was sent to.
     pub node: usize,
-    /// Who pays.
+    /// The budget that pays.
     pub budget: Budget,
-    /// Whose key it had, where that is not the budget's own consumer.
+    /// Whether it used the guest key instead of the key of the budget's own consumer.
     pub by_guest: bool,
-    /// Under which name provider and ledger count it.
+    /// The model name under which the provider and the ledger count it.
     pub model: String,
-    /// How it ended.
+    /// The outcome.
     pub end: End,
 }
 
-/// A limit that was asked for.
+/// An attempt to change a limit.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Change {
     /// When it was sent.
     pub from_ms: u64,
-    /// When it was answered, or given up.
+    /// When it was answered or timed out.
     pub until_ms: u64,
     /// The new limit.
     pub limit: u64,
-    /// The configuration's revision that it made, as the answer said. None: it may become so, now or later.
+    /// The configuration revision from the response. With `None`, the change may or may not take effect, possibly
+    /// later.
     pub revision: Option<u64>,
 }
 
-/// What can be switched off.
+/// What the operator disables and enables.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Switched {
     /// The guest's key.
     Key,
-    /// The swinging budget's limit.
+    /// The swing budget's limit.
     Limit,
 }
 
-/// Something that was switched.
+/// An attempt to disable or enable a key or a budget.
 #[derive(Clone, Debug, Serialize)]
 pub struct Switch {
     /// When it was sent.
     pub from_ms: u64,
-    /// When it was acknowledged. None: it may or may not have happened.
+    /// When it was acknowledged. With `None`, it may or may not have taken effect.
     pub acknowledged_ms: Option<u64>,
-    /// What.
+    /// The target.
     pub what: Switched,
-    /// Whether it is allowed from then on.
+    /// Whether requests are allowed afterwards.
     pub on: bool,
 }
 
-/// A look at `/readyz` and `/healthz`.
+/// One probe of `/readyz` and `/healthz`.
 #[derive(Clone, Debug, Serialize)]
 pub struct Probe {
-    /// When it was answered, or given up.
+    /// When it was answered or timed out.
     pub at_ms: u64,
-    /// Of whom.
+    /// The node that was probed.
     pub node: usize,
-    /// Whether the first said 200.
+    /// Whether `/readyz` returned 200.
     pub ready: bool,
-    /// Whether the second said that a new start is needed.
+    /// Whether `/healthz` returned 503, which requests a restart.
     pub sick: bool,
 }
 
-/// Whom a node took for the leader.
+/// The leader, as one node reported it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct Leader {
-    /// When it said so.
+    /// When it was reported.
     pub at_ms: u64,
-    /// In which term.
+    /// The Raft term.
     pub term: u64,
-    /// The leader's place.
+    /// The leader's index.
     pub node: usize,
 }
 
-/// What a read is about.
+/// The value that a read returns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum About {
     /// The configuration's revision.
     Revision,
-    /// The tokens of all rows of the ledger.
+    /// The total tokens in the ledger.
     Ledger,
-    /// The same as the node has it, which may be stale.
+    /// The same total from the node's local replica, which may be stale.
     Replica,
 }
 
-/// An answer. What it tells only ever grows.
+/// A successful read of a value that never decreases.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub struct Read {
-    /// When it was asked.
+    /// When it was sent.
     pub from_ms: u64,
     /// When it was answered.
     pub until_ms: u64,
-    /// Of whom.
+    /// The node that was read.
     pub node: usize,
-    /// About what.
+    /// What was read.
     pub about: About,
-    /// The answer.
+    /// The result.
     pub value: u64,
 }
 
-/// A look at what the provider produced.
+/// A sample of the provider's token count.
 #[derive(Clone, Debug, Serialize)]
 pub struct Spending {
-    /// When the answer was here.
+    /// When the sample was received.
     pub at_ms: u64,
-    /// Input and output for the scarce budget.
+    /// Input and output tokens for the scarce budget.
     pub tokens: u64,
 }
 
-/// What the provider did for a model.
+/// The provider's usage for one model.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Produced {
-    /// Requests that came.
+    /// Requests received.
     pub requests: u64,
-    /// Input and output.
+    /// Input and output tokens.
     pub tokens: u64,
 }
 
-/// What the ledger says of a model.
+/// The ledger's usage for one model.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Booked {
-    /// Requests, with those of unknown usage.
+    /// Requests, including those with unknown usage.
     pub requests: u64,
-    /// Tokens, with those of unknown usage.
+    /// Tokens, including those of requests with unknown usage.
     pub tokens: u64,
-    /// Requests that broke off, and of which the node had to guess what they used, or whether they arrived at all.
+    /// Interrupted requests whose usage the node estimated. They may never have reached the provider.
     pub estimated_requests: u64,
-    /// Requests whose node died before it had noted what they used.
+    /// Requests whose node died before it recorded their usage.
     pub unknown_requests: u64,
-    /// What these count, which is the most that they may have used.
+    /// The tokens charged for those requests: their maximum possible usage.
     pub unknown_tokens: u64,
 }
 
 impl Budget {
-    /// All of them.
+    /// All budgets.
     pub const ALL: [Self; 6] =
         [Self::Scarce, Self::Ample, Self::Inner, Self::Bounded, Self::Brief, Self::Swing];
 
-    /// Models begin with it, too.
+    /// The budget's name, which is also the prefix of its model names.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Scarce => "scarce",
@@ -259,7 +261,7 @@ impl Budget {
         }
     }
 
-    /// To whom its consumer belongs.
+    /// The organization of the budget's consumer.
     pub const fn organization(self) -> &'static str {
         match self {
             Self::Inner => Self::Scarce.name(),
@@ -267,7 +269,7 @@ impl Budget {
         }
     }
 
-    /// Whether it pays for what was sent to a model.
+    /// Whether this budget pays for requests to `model`.
     pub fn pays(self, model: &str) -> bool {
         let of = |budget: Self| model.split('.').next() == Some(budget.name());
         of(self) || self == Self::Scarce && of(Self::Inner)
@@ -275,14 +277,14 @@ impl Budget {
 }
 
 impl Request {
-    /// The node had a word for it that a client can use: an answer, or that the budget is spent.
+    /// Whether the client got a definite result: a complete response, or a refusal for an exhausted budget.
     pub fn is_answered(&self) -> bool {
         matches!(self.end, End::Served(_) | End::Refused)
     }
 }
 
 impl History {
-    /// Whether a node's process stood still or was gone at some time between these, or had begun to come back within `after_ms`.
+    /// Whether a node's process was paused or down during the interval, or in the `after_ms` before it.
     pub fn is_stopped(&self, node: usize, (from_ms, until_ms): (u64, u64), after_ms: u64) -> bool {
         let mut stops = self.faults.iter().filter(|fault| fault.stops && fault.nodes.contains(&node));
         stops.any(|fault| fault.from_ms <= until_ms && from_ms <= fault.until_ms + after_ms)

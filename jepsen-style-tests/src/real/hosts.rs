@@ -1,4 +1,4 @@
-//! The processes on the hosts: the provider and the nodes, each with its data and its log in the run's folder.
+//! Starts and queries the provider and the nodes. Their data and logs are in the run's directory.
 
 use std::fs::{self, File};
 use std::net::SocketAddr;
@@ -18,47 +18,46 @@ const CLIENT_PORT: u16 = 1975;
 const ADMIN_PORT: u16 = 1064;
 const CLUSTER_PORT: u16 = 1976;
 const PROVIDER_PORT: u16 = 1100;
-/// For a look at the admin API.
 const LOOK: Duration = Duration::from_secs(3);
-/// For one that must not hold up a fault.
+/// Short, so that finding the leader does not delay a fault.
 const GLANCE: Duration = Duration::from_millis(900);
-/// For a command that changes members.
+/// The timeout of a CLI command that changes membership.
 const COMMAND: Duration = Duration::from_secs(40);
-/// Names the fault that a binary with the feature `planted-faults` has.
+/// The environment variable that selects a fault in a binary built with `planted-faults`.
 const PLANTED: &str = "TOLLGATE_PLANTED_FAULT";
 
-/// Where a run takes place.
+/// The environment of a run.
 #[derive(Clone, Debug)]
 pub(super) struct Site {
     pub(super) network: Network,
     pub(super) nodes: usize,
-    /// Between any two nodes, one way.
+    /// The one-way latency between regions.
     pub(super) distance_ms: u64,
     pub(super) is_idle: bool,
-    /// What is tried.
+    /// The binary under test.
     pub(super) binary: PathBuf,
-    /// An older version, with which nodes begin.
+    /// An older version that nodes run until they are upgraded.
     pub(super) older: Option<PathBuf>,
-    /// What bends wall clocks, where they are to jump.
+    /// The path of libfaketime, if clock faults are enabled.
     pub(super) clocks: Option<PathBuf>,
-    /// The name of a fault in the binary.
+    /// The name of the planted fault to enable.
     pub(super) planted: Option<String>,
     pub(super) folder: PathBuf,
 }
 
-/// Which program a node runs.
+/// The binary that a node runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Version {
     Older,
     Tried,
 }
 
-/// Where a node is sent chats.
+/// The address of a node's client listener.
 pub(super) fn door(place: usize) -> SocketAddr {
     (Host::Node(place).address(), CLIENT_PORT).into()
 }
 
-/// Where it is asked about itself.
+/// The address of a node's admin API.
 pub(super) fn admin(place: usize) -> SocketAddr {
     (Host::Node(place).address(), ADMIN_PORT).into()
 }
@@ -71,13 +70,13 @@ fn cluster(place: usize) -> SocketAddr {
     (Host::Node(place).address(), CLUSTER_PORT).into()
 }
 
-/// What a path of a node's admin API says; null where it says nothing.
+/// Fetches JSON from a node's admin API. Returns null unless the status is 200.
 pub(super) async fn shown(place: usize, path: &str) -> Value {
     let answer = client::send(admin(place), &Ask::admin(path), LOOK).await;
     answer.filter(|answer| answer.status == 200).map_or(Value::Null, |answer| answer.json())
 }
 
-/// Who leads as this node has heard, and in which term. None: it says nothing soon.
+/// The term and the leader's index according to a node, or `None` if it reports no leader in time.
 pub(super) async fn leader_by(place: usize) -> Option<(u64, usize)> {
     let answer = client::send(admin(place), &Ask::admin("/v1/status"), GLANCE).await?;
     let cluster = answer.json()["cluster"].take();
@@ -90,13 +89,13 @@ pub(super) async fn leader_by(place: usize) -> Option<(u64, usize)> {
 impl Site {
     pub(super) fn start_provider(&self) -> Result<Child, String> {
         let listen = provider().to_string();
-        // Slow enough that faults meet answers under way.
+        // Slow enough that faults hit in-flight requests.
         let words =
             ["simulate-provider", "--listen", &listen, "--no-auth", "--latency", "20ms", "--rate", "500"];
         self.start(Host::Provider, "provider", &self.binary, &words)
     }
 
-    /// Starts a node, for the first time or again with the data that it has.
+    /// Starts a node, with its existing data if it has any.
     pub(super) fn start_node(&self, place: usize, version: Version) -> Result<Child, String> {
         let name = format!("node-{place}");
         let data = self.data(place).to_string_lossy().into_owned();
@@ -126,7 +125,7 @@ impl Site {
         let log = log.map_err(|error| format!("{}: {error}", path.display()))?;
         let errors = log.try_clone().map_err(|error| format!("{}: {error}", path.display()))?;
         let [program, before @ ..] = self.network.on(host);
-        // Nothing of this environment: keys and proxies in it would change what nodes do.
+        // Clear the environment, because API keys and proxy settings would change the nodes' behavior.
         let mut command = Command::new(program);
         command.args(before).arg(binary).args(words).env_clear().kill_on_drop(true);
         command.env("PATH", std::env::var_os("PATH").unwrap_or_default());
@@ -143,7 +142,7 @@ impl Site {
         command.spawn().map_err(|error| format!("{name}: {error}"))
     }
 
-    /// Has a node's wall clock be ahead by so much, within a second.
+    /// Sets the offset of a node's wall clock. Takes effect within a second.
     pub(super) fn set_clock(&self, place: usize, ahead_s: i64) -> Result<(), String> {
         let path = self.clock(place);
         fs::write(&path, format!("{ahead_s:+}\n")).map_err(|error| format!("{}: {error}", path.display()))
@@ -153,39 +152,39 @@ impl Site {
         self.folder.join(format!("node-{place}.clock"))
     }
 
-    /// The place of the leader, as the node says that heard of the latest one; of the first node where nobody knows.
+    /// The index of the leader with the highest reported term, or 0 if no node reports a leader.
     pub(super) async fn leader(&self) -> usize {
         let told = join_all((0..self.nodes).map(leader_by)).await;
         told.into_iter().flatten().max().map_or(0, |(_term, place)| place)
     }
 
-    /// Runs `tollgate node` with these words, at a node's admin API.
+    /// Runs `tollgate node` with `args` against a node's admin API.
     pub(super) async fn command(&self, place: usize, words: &[&str]) -> Result<(), String> {
         let mut command = Command::new(&self.binary);
         command.arg("node").args(words).args(["--admin", &admin(place).to_string()]);
         command.env("TOLLGATE_ADMIN_TOKEN", ADMIN_TOKEN).stdin(Stdio::null()).kill_on_drop(true);
         let ended = timeout(COMMAND, command.output()).await;
-        let ended = ended.map_err(|_| "no answer".to_owned())?.map_err(|error| error.to_string())?;
+        let ended = ended.map_err(|_| "timed out".to_owned())?.map_err(|error| error.to_string())?;
         let told = String::from_utf8_lossy(&ended.stderr).trim().to_owned();
         if ended.status.success() { Ok(()) } else { Err(told) }
     }
 
-    /// Where a node's disk is, or would be.
+    /// The directory at which a node's disk is mounted if disk faults are enabled.
     pub(super) fn disk(&self, place: usize) -> PathBuf {
         self.folder.join(format!("node-{place}"))
     }
 
-    /// A node's data folder.
+    /// A node's data directory.
     pub(super) fn data(&self, place: usize) -> PathBuf {
         self.disk(place).join("data")
     }
 
-    /// What lets nodes in, once there is a cluster.
+    /// The path of the join token, which exists once the cluster is bootstrapped.
     pub(super) fn token(&self) -> PathBuf {
         self.folder.join("join-token")
     }
 
-    /// Writes a file into the run's folder.
+    /// Writes a file to the run's directory.
     pub(super) fn write(&self, name: &str, text: &str) -> Result<(), String> {
         let path = self.folder.join(name);
         fs::write(&path, text).map_err(|error| format!("{}: {error}", path.display()))

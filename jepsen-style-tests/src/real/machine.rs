@@ -1,4 +1,4 @@
-//! What the machine has to have, and says where it lacks it.
+//! Checks the prerequisites of the test machine, and handles termination signals.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -8,15 +8,15 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::schedule::{KINDS, Kind};
 
-/// As shells say it of what a signal ended.
+/// The exit code that shells report for an interrupted process.
 pub(super) const INTERRUPTED: u8 = 130;
 const LIBRARY: &str = "faketime/libfaketimeMT.so.1";
 
-/// What may end a run early.
+/// The signals that end a run early.
 pub(super) struct Signals([Signal; 3]);
 
 impl Signals {
-    /// From now on they are heard, and do nothing else.
+    /// Installs handlers, which replace the signals' default action.
     pub(super) fn new() -> Result<Self, String> {
         let heard = |kind| signal(kind).map_err(|error| error.to_string());
         let kinds = [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()];
@@ -24,7 +24,7 @@ impl Signals {
         Ok(Self([interrupt?, terminate?, hangup?]))
     }
 
-    /// Waits for one, and tells how to end then.
+    /// Waits for any of the signals and returns the exit code.
     pub(super) async fn any(&mut self) -> u8 {
         let [interrupt, terminate, hangup] = &mut self.0;
         tokio::select! {
@@ -36,18 +36,19 @@ impl Signals {
     }
 }
 
-/// Says what is missing for any run at all.
+/// Checks the prerequisites that every run has.
 pub(super) fn can_run() -> Result<(), String> {
     if said("ip", "-V").is_none() {
-        return Err("this needs the command `ip` (iproute2), to make hosts of their own".to_owned());
+        return Err("the `ip` command (iproute2) is required to create network namespaces".to_owned());
     }
     if said("id", "-u").as_deref() != Some("0") {
-        return Err("this needs root, to make hosts of their own (network namespaces)".to_owned());
+        return Err("root is required to create network namespaces".to_owned());
     }
     Ok(())
 }
 
-/// The kinds of faults that can happen here. One that was asked for and can't is an error; others are left out, and named.
+/// The fault kinds that this machine supports. An unsupported kind is an error if it was requested. If no kinds were
+/// requested, it is skipped with a notice.
 pub(super) fn possible(asked: Option<&[Kind]>, has_older: bool) -> Result<Vec<Kind>, String> {
     let mut possible = Vec::new();
     for (name, kind) in KINDS {
@@ -57,10 +58,10 @@ pub(super) fn possible(asked: Option<&[Kind]>, has_older: bool) -> Result<Vec<Ki
         };
         match asked {
             Some(asked) if asked.contains(&kind) => {
-                return Err(format!("faults of the kind {name} need {missing}"));
+                return Err(format!("`{name}` faults require {missing}"));
             }
             Some(_) => {}
-            None => println!("without faults of the kind {name}: they need {missing}"),
+            None => println!("skipping `{name}` faults, which require {missing}"),
         }
     }
     Ok(possible)
@@ -68,9 +69,9 @@ pub(super) fn possible(asked: Option<&[Kind]>, has_older: bool) -> Result<Vec<Ki
 
 fn missing(kind: Kind, has_older: bool) -> Option<&'static str> {
     match kind {
-        Kind::Clock => clocks().is_none().then_some("libfaketime (Debian's package of that name)"),
+        Kind::Clock => clocks().is_none().then_some("libfaketime (the Debian package)"),
         Kind::Disk => said("mkfs.ext4", "-V").is_none().then_some("mkfs.ext4 (e2fsprogs)"),
-        Kind::Upgrade => (!has_older).then_some("--older, with another version's binary"),
+        Kind::Upgrade => (!has_older).then_some("--older with another version's binary"),
         Kind::Partition
         | Kind::Kill
         | Kind::Pause
@@ -81,7 +82,7 @@ fn missing(kind: Kind, has_older: bool) -> Option<&'static str> {
     }
 }
 
-/// The library that bends wall clocks.
+/// Finds libfaketime.
 pub(super) fn clocks() -> Option<PathBuf> {
     let mut places = fs::read_dir("/usr/lib").ok()?.flatten().map(|entry| entry.path().join(LIBRARY));
     places.find(|path| path.exists())
@@ -92,12 +93,12 @@ fn said(program: &str, word: &str) -> Option<String> {
     ended.status.success().then(|| String::from_utf8_lossy(&ended.stdout).trim().to_owned())
 }
 
-/// The binary at this path; without one, the one beside this program.
+/// Resolves the binary's path. The default is the `tollgate` next to this program.
 pub(super) fn binary(asked: Option<&Path>) -> Result<PathBuf, String> {
     let beside = || Some(std::env::current_exe().ok()?.with_file_name("tollgate"));
     let path = asked.map(Path::to_owned).or_else(beside).unwrap_or_default();
     let found = fs::canonicalize(&path);
-    found.map_err(|error| format!("{}: {error}; `cargo build -p tollgate` makes it", path.display()))
+    found.map_err(|error| format!("{}: {error}; build it with `cargo build -p tollgate`", path.display()))
 }
 
 /// Rejects `--planted` for a binary that would ignore it.
@@ -109,13 +110,13 @@ pub(super) fn require_planted_faults(binary: &Path) -> Result<(), String> {
     Err(format!("{}: {}", binary.display(), crate::planted::NOT_BUILT))
 }
 
-/// A folder without files: those of another run would be read as data of this one.
+/// Creates the output directory. It must be empty, because nodes would load the data of an earlier run.
 pub(super) fn folder(asked: Option<PathBuf>, process: &str) -> Result<PathBuf, String> {
     let path = asked.unwrap_or_else(|| std::env::temp_dir().join(format!("tollgate-real-{process}")));
     let problem = |error: std::io::Error| format!("{}: {error}", path.display());
     fs::create_dir_all(&path).map_err(problem)?;
     if fs::read_dir(&path).map_err(problem)?.next().is_some() {
-        return Err(format!("{}: expected an empty folder", path.display()));
+        return Err(format!("{}: expected an empty directory", path.display()));
     }
     fs::canonicalize(&path).map_err(problem)
 }

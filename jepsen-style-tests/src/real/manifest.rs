@@ -1,10 +1,10 @@
-//! The configuration of a run, as an operator would write it.
+//! The YAML configuration of a run.
 
 use super::client::PROVIDER_KEY;
 use super::history::Budget;
 use super::load::{BOUNDED_LIMIT, BRIEF_LIMIT, INNER_LIMIT, PER_NODE};
 
-/// All of it. `provider` is where chats are answered, `limit` the scarce budget's first one.
+/// The full configuration. `provider` is the provider's address, and `limit` is the scarce budget's initial limit.
 pub(super) fn all(provider: &str, limit: u64) -> String {
     let bounded = format!(
         "limit: {BOUNDED_LIMIT}, window: {{lifetime: true}}, enforcement: {{bounded: {{perNode: {PER_NODE}}}}}"
@@ -19,18 +19,18 @@ pub(super) fn all(provider: &str, limit: u64) -> String {
     gateway(provider) + &fixed.concat() + &scarce(limit) + &swing(true) + &consumers.concat() + &guest()
 }
 
-/// The budget whose limit grows.
+/// The budget whose limit is raised periodically.
 pub(super) fn scarce(limit: u64) -> String {
     budget("scarce", "organization: scarce", &format!("limit: {limit}, window: {{lifetime: true}}"))
 }
 
-/// The budget whose limit is next to nothing for a while.
+/// The budget whose limit is periodically lowered to 1.
 pub(super) fn swing(is_open: bool) -> String {
     let limit = if is_open { 1_000_000 } else { 1 };
     budget("swing", "user: swing", &format!("limit: {limit}, window: {{lifetime: true}}"))
 }
 
-/// The consumer whose key is taken away for a while.
+/// The consumer whose key is periodically revoked.
 pub(super) fn guest() -> String {
     consumer("guest", "ample")
 }

@@ -1,14 +1,14 @@
-//! Real nodes under faults: each on a host of its own (a network namespace), faults on a schedule from a seed, clients that note
-//! what happened to them, and promises that look at the whole history afterwards.
+//! Fault injection on real processes. Each node runs on its own host (a network namespace), and a seed determines the
+//! fault schedule. Clients record a history, against which the properties are checked afterwards.
 //!
 //! ```text
-//! the command: one run, or many side by side                      (campaign, wish, machine)
-//! outside ── makes the hosts, starts the inside, removes all      (single, network)
-//!    inside, on the clients' host:
+//! command: one run, or many in parallel                            (campaign, options, machine)
+//! outer process: creates the hosts, runs the inner one, cleans up  (single, network)
+//!    inner process, on the clients' host:
 //!      start    provider and nodes                                 (run, hosts, fleet, manifest)
-//!      run      clients, an operator, people who look  ─┐          (load, client)
-//!               faults                                 ─┴ history  (schedule, faults, relay, disk)
-//!      judge    promises over the history, and a page              (promises, report)
+//!      run      clients, operator, pollers  ─┐                     (load, client)
+//!               faults                      ─┴ history             (schedule, faults, relay, disk)
+//!      check    properties of the history, and the report          (properties, report)
 //! ```
 
 pub mod campaign;

@@ -1,10 +1,11 @@
-//! Hosts that are network namespaces: one for each node, one for the provider, one for clients, and a switch (a bridge) in one
-//! more, to which a cable (a veth pair) leads from each. Nothing else of the machine is touched, and all names carry the process id.
+//! The test network. Each node, the provider and the clients have their own host (a network namespace), connected by a
+//! veth pair to a switch (a bridge) in one more namespace. The machine's own network is untouched, and all namespace
+//! names contain the process id.
 //!
-//! What one host sends to another is lost by a wrong hardware address for it, on the sender's side alone: that works in one
-//! direction, for connections that are open too, says nothing to either side, and needs no module of the kernel.
+//! A partition sets a wrong MAC address in the sender's neighbor table. This works in one direction, affects open
+//! connections, notifies neither side, and needs no kernel module.
 //!
-//! A node's cable can lead to the switch by way of the `relay`, which makes the line longer, but for nodes of its own region.
+//! A node's link can go through the `relay`, which adds latency to all traffic except that within the node's region.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
@@ -13,36 +14,36 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use super::relay;
 
-/// Nobody has it.
+/// A MAC address that no host has.
 const NOWHERE: &str = "02:00:00:00:ff:ff";
 const SWITCH: &str = "switch";
 
-/// A host, by what it is for.
+/// A host, identified by its role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Host {
-    /// The node of this place.
+    /// The node with this index.
     Node(usize),
     Provider,
     Clients,
 }
 
-/// The names of a run's hosts.
+/// Names and reconfigures the hosts of a run.
 #[derive(Clone, Debug)]
 pub(super) struct Network {
     prefix: String,
     nodes: usize,
-    /// How many faults cut a way, for two that cut the same one.
+    /// The number of active faults that block each direction. Faults can overlap.
     cuts: Arc<Mutex<BTreeMap<(usize, usize), u32>>>,
 }
 
-/// Hosts that exist. Dropped, they are removed, with all that runs on them.
+/// Owns the namespaces. Dropping it kills their processes and removes them.
 pub(super) struct Made(pub(super) Network);
 
 impl Host {
-    /// The last part of its addresses.
+    /// The last byte of the host's IP and MAC addresses.
     fn number(self) -> u8 {
         match self {
-            Self::Node(place) => u8::try_from(place + 1).expect("a few nodes"),
+            Self::Node(place) => u8::try_from(place + 1).expect("there are at most 12 nodes"),
             Self::Provider => 201,
             Self::Clients => 202,
         }
@@ -65,7 +66,7 @@ impl Host {
     }
 }
 
-/// Whether an Ethernet frame goes from one node to another of its region. Nodes stand in three regions in turn.
+/// Whether an Ethernet frame travels between two nodes of one region. Nodes are assigned to three regions round-robin.
 pub(super) fn is_within_a_region(frame: &[u8]) -> bool {
     let (to, from) = (frame[5], frame[11]);
     to.max(from) < Host::Provider.number() && to % 3 == from % 3
@@ -76,9 +77,9 @@ impl Network {
         Self { prefix: format!("tollgate-{process}-"), nodes, cuts: Arc::default() }
     }
 
-    /// Makes them all.
+    /// Creates all namespaces and links.
     pub(super) fn make(self) -> Result<Made, String> {
-        let made = Made(self); // What fails halfway is removed, too.
+        let made = Made(self); // Also cleans up after a partial failure.
         let network = &made.0;
         let switch = network.named(SWITCH);
         ip(&["netns", "add", &switch])?;
@@ -107,13 +108,13 @@ impl Network {
         Ok(made)
     }
 
-    /// From now on, what one node sends to the other is lost.
+    /// Drops all packets from one node to another.
     pub(super) fn cut(&self, from: usize, to: usize) -> Result<(), String> {
         *self.cuts.lock().unwrap_or_else(PoisonError::into_inner).entry((from, to)).or_default() += 1;
         self.lead(from, to, NOWHERE)
     }
 
-    /// It arrives again, unless another fault has cut the same way.
+    /// Undoes `block`, unless another fault still blocks the same direction.
     pub(super) fn mend(&self, from: usize, to: usize) -> Result<(), String> {
         let mut cuts = self.cuts.lock().unwrap_or_else(PoisonError::into_inner);
         let left = cuts.entry((from, to)).or_default();
@@ -121,12 +122,12 @@ impl Network {
         if *left > 0 { Ok(()) } else { self.lead(from, to, &Host::Node(to).hardware()) }
     }
 
-    /// Has a node's cable lead to the relay.
+    /// Routes a node's link through the relay.
     pub(super) fn by_relay(&self, place: usize) -> Result<(), String> {
         self.plug(place, &far(place))
     }
 
-    /// Has it lead to the switch.
+    /// Connects a node's link directly to the switch.
     pub(super) fn directly(&self, place: usize) -> Result<(), String> {
         self.plug(place, SWITCH)
     }
@@ -142,12 +143,12 @@ impl Network {
         ip(&[["-n", &name].as_slice(), &entry].concat())
     }
 
-    /// The words before a command that is to run on a host.
+    /// The command prefix that runs a program on `host`.
     pub(super) fn on(&self, host: Host) -> [String; 4] {
         ["ip", "netns", "exec", &self.host(host)].map(str::to_owned)
     }
 
-    /// The words before a command that is to run beside the switch.
+    /// The command prefix that runs a program in the switch's namespace.
     pub(super) fn on_switch(&self) -> [String; 4] {
         ["ip", "netns", "exec", &self.named(SWITCH)].map(str::to_owned)
     }
@@ -168,7 +169,7 @@ impl Network {
 impl Drop for Made {
     fn drop(&mut self) {
         let network = &self.0;
-        // Clients first: who runs there starts nodes.
+        // Kill the clients' host first, because its process starts nodes.
         let mut names = vec![network.host(Host::Clients)];
         names.extend(network.hosts().filter(|host| *host != Host::Clients).map(|host| network.host(host)));
         names.push(network.named(SWITCH));
@@ -190,7 +191,7 @@ pub(super) fn signal(which: &str, process: &str) -> Result<(), String> {
     run("kill", &[which, process])
 }
 
-/// The bridge between a node's cable and the relay.
+/// The name of the bridge between a node's link and the relay.
 fn far(place: usize) -> String {
     format!("far-{place}")
 }
@@ -199,7 +200,7 @@ fn ip(words: &[&str]) -> Result<(), String> {
     run("ip", words)
 }
 
-/// Runs a command to its end.
+/// Runs a command to completion.
 pub(super) fn run(program: &str, words: &[&str]) -> Result<(), String> {
     let ended = Command::new(program).args(words).output().map_err(|error| format!("{program}: {error}"))?;
     if ended.status.success() {

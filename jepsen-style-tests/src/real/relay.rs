@@ -1,8 +1,9 @@
-//! Far, uneven and lossy lines, for kernels without netem: a process on the switch's host that carries packets between two taps
-//! for each node. It is told how a line is on its standard input, a line of text for each change: `PLACE DELAY JITTER LOST`.
+//! Adds latency, jitter and loss on kernels without netem. A process in the switch's namespace forwards packets between
+//! two TAP devices per node. It reads link settings from standard input, one change per line: `INDEX DELAY JITTER
+//! LOSS`.
 //!
 //! ```text
-//! node ── cable ── bridge far-N ── tap near-N ─ relay ─ tap away-N ── switch
+//! node ── veth ── bridge far-N ── tap near-N ─ relay ─ tap away-N ── switch
 //! ```
 
 use std::io::BufRead as _;
@@ -16,20 +17,20 @@ use tokio_tun::Tun;
 use super::schedule::Line;
 use crate::sim::dice::Dice;
 
-/// A frame of Ethernet with its head.
+/// Large enough for an Ethernet frame with its header.
 const MOST_BYTES: usize = 1_600;
-/// As a router's queue: what comes while it is full is lost.
+/// As in a router, packets that arrive at a full queue are dropped.
 const MOST_WAITING: usize = 4_096;
 pub(super) const NEAR: Line = Line { delay_ms: 0, jitter_ms: 0, lost: 0 };
 
 type Shared = Arc<Mutex<Line>>;
 
-/// The taps' names.
+/// The names of a node's two TAP devices.
 pub(super) fn taps(place: usize) -> [String; 2] {
     [format!("near-{place}"), format!("away-{place}")]
 }
 
-/// Carries until its input ends.
+/// Forwards packets until standard input closes.
 pub(super) async fn run(nodes: usize) -> Result<(), String> {
     let mut lines = Vec::new();
     for place in 0..nodes {
@@ -43,8 +44,8 @@ pub(super) async fn run(nodes: usize) -> Result<(), String> {
     }
     let listen = move || {
         for text in std::io::stdin().lock().lines().map_while(Result::ok) {
-            let Some((place, told)) = read(&text) else { return Err(format!("`{text}` came")) };
-            let line = lines.get(place).ok_or_else(|| format!("there is no line {place}"))?;
+            let Some((place, told)) = read(&text) else { return Err(format!("invalid link: `{text}`")) };
+            let line = lines.get(place).ok_or_else(|| format!("no link has index {place}"))?;
             *line.lock().unwrap_or_else(PoisonError::into_inner) = told;
         }
         Ok(())
@@ -52,7 +53,7 @@ pub(super) async fn run(nodes: usize) -> Result<(), String> {
     tokio::task::spawn_blocking(listen).await.map_err(|error| error.to_string())?
 }
 
-/// How the relay is told.
+/// Formats a link setting as a line of input for the relay.
 pub(super) fn told(place: usize, Line { delay_ms, jitter_ms, lost }: Line) -> String {
     format!("{place} {delay_ms} {jitter_ms} {lost}\n")
 }
@@ -66,10 +67,10 @@ fn read(text: &str) -> Option<(usize, Line)> {
 
 fn open(name: &str) -> Result<Tun, String> {
     let mut opened = Tun::builder().name(name).tap().build().map_err(|error| format!("{name}: {error}"))?;
-    opened.pop().ok_or_else(|| format!("{name} was not opened"))
+    opened.pop().ok_or_else(|| format!("cannot open {name}"))
 }
 
-/// One way. Packets stay in their order, as on a line.
+/// Forwards packets in one direction, preserving their order.
 async fn carry(from: Arc<Tun>, to: Arc<Tun>, line: Shared, mut dice: Dice) {
     let (queue, mut waiting) = mpsc::channel::<(Instant, Vec<u8>)>(MOST_WAITING);
     let deliver = async {
@@ -104,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_told_is_heard() {
+    fn a_command_round_trips() {
         let line = Line { delay_ms: 40, jitter_ms: 5, lost: 12 };
         assert_eq!(read(told(3, line).trim_end()), Some((3, line)));
         assert_eq!(read("3 40 5"), None);

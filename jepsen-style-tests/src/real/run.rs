@@ -1,4 +1,4 @@
-//! One run, from the first process to the whole history. It is on the clients' host.
+//! Executes one run on the clients' host, from starting the first process to collecting the history.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -24,15 +24,15 @@ use super::manifest;
 use super::promises::ledger_is_true;
 use super::schedule::{Kind, Plan, schedule};
 
-/// For nodes to start and to become one cluster.
+/// The timeout of each step of cluster startup.
 const START: Duration = Duration::from_mins(1);
-/// For the ledger to hear of all, once clients are silent.
+/// The time allowed for all usage to reach the ledger after the clients stop.
 const SETTLE: Duration = Duration::from_secs(30);
-/// So many looks in a row, a second apart, have to find the ledger true.
+/// The number of consecutive polls, one second apart, in which the ledger must be correct.
 const TRUE_LOOKS: u32 = 4;
 const LOOK: Duration = Duration::from_millis(200);
 
-/// Starts all, lets it run for so long, and tells what was seen.
+/// Starts the cluster, runs the workload and the faults, and returns the history.
 pub(super) async fn run(site: &Site, plan: &Plan) -> Result<History, String> {
     let _provider = site.start_provider()?;
     let (fleet, _relay) = start(site, plan).await?;
@@ -40,7 +40,7 @@ pub(super) async fn run(site: &Site, plan: &Plan) -> Result<History, String> {
     let run = Run { clock, nodes: site.nodes, end_ms: plan.seconds * 1_000, seed: plan.seed };
     let busy = if site.is_idle { Run { end_ms: 0, ..run } } else { run };
     let began_ms = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis());
-    println!("{} nodes serve; clients send for {} s", site.nodes, plan.seconds);
+    println!("{} nodes are ready; sending requests for {} s", site.nodes, plan.seconds);
 
     let (mut chats, mut probes, mut leaders, mut reads) =
         (JoinSet::new(), JoinSet::new(), JoinSet::new(), JoinSet::new());
@@ -91,7 +91,7 @@ pub(super) async fn run(site: &Site, plan: &Plan) -> Result<History, String> {
     Ok(history)
 }
 
-/// Starts the nodes, gives them their configuration, and waits until each serves.
+/// Starts and configures the nodes, and waits until each one serves requests.
 async fn start(site: &Site, plan: &Plan) -> Result<(Fleet, Child), String> {
     let mut disks = Vec::new();
     if plan.kinds.contains(&Kind::Disk) {
@@ -99,7 +99,7 @@ async fn start(site: &Site, plan: &Plan) -> Result<(Fleet, Child), String> {
         disks = (0..site.nodes).map(|place| Disk::make(&site.disk(place))).collect::<Result<_, _>>()?;
     }
     let mut relay = start_relay(site)?;
-    let told = relay.stdin.take().ok_or("the relay can't be told")?;
+    let told = relay.stdin.take().ok_or("the relay has no standard input")?;
     let mut fleet = Fleet::new(site.clone(), disks, told);
     for place in 0..site.nodes {
         fleet.usual_line(place).await?;
@@ -111,7 +111,7 @@ async fn start(site: &Site, plan: &Plan) -> Result<(Fleet, Child), String> {
     operator::change(0, "PUT", manifest::all(&provider().to_string(), FIRST_LIMIT)).await?;
     for place in 1..site.nodes {
         fleet.add()?;
-        until("a further node", async || is_up(place).await).await?;
+        until("the next node", async || is_up(place).await).await?;
     }
     let voters = if site.nodes < 3 { 1 } else { 3 };
     until("voters", async || {
@@ -128,10 +128,10 @@ async fn start(site: &Site, plan: &Plan) -> Result<(Fleet, Child), String> {
             })
             .await?;
         }
-        // More than the budget has. A node's first exact count of tokens unpacks vocabularies, which takes a debug build seconds:
-        // that is no fault that was meant here.
+        // Warm up with a prompt that exceeds the budget. A node's first exact token count unpacks the vocabularies,
+        // which takes seconds in a debug build and would look like a fault.
         let long = "word ".repeat(4_000);
-        until("each node to count", async || {
+        until("each node to count tokens", async || {
             chats::ask(place, Budget::Scarce, "scarce.start", &long).await == End::Refused
         })
         .await?;
@@ -145,25 +145,25 @@ fn start_relay(site: &Site) -> Result<Child, String> {
     let mut command = Command::new(program);
     command.args(before).arg(this).args([RELAY, &site.nodes.to_string()]);
     command.stdin(Stdio::piped()).kill_on_drop(true);
-    command.spawn().map_err(|error| format!("the relay: {error}"))
+    command.spawn().map_err(|error| format!("cannot start the relay: {error}"))
 }
 
 async fn until(what: &str, is_so: impl AsyncFn() -> bool) -> Result<(), String> {
     let deadline = Instant::now() + START;
     while !is_so().await {
         if Instant::now() > deadline {
-            return Err(format!("waited {} s in vain for {what}; the nodes' logs say more", START.as_secs()));
+            return Err(format!("timed out after {} s waiting for {what}; see the logs", START.as_secs()));
         }
         sleep(LOOK).await;
     }
     Ok(())
 }
 
-/// Reads provider, ledger and limits until the ledger has all, or should have had it.
+/// Polls the provider and the ledger until they agree or the timeout expires, then reads each node's limit.
 async fn settle(history: &mut History) {
     let deadline = Instant::now() + SETTLE;
     let mut looks = 0;
-    // What is true once may still be booked a second time.
+    // One correct result is not enough, because usage could still be recorded a second time.
     while looks < TRUE_LOOKS && Instant::now() < deadline {
         history.truth = looks::produced().await.unwrap_or_default().into_iter().collect();
         for place in 0..history.nodes {
@@ -182,7 +182,7 @@ async fn settle(history: &mut History) {
     }
 }
 
-/// The ledger's rows by model: a run over midnight has two of one.
+/// Sums the ledger's rows by model. A run that spans midnight has two rows for one model.
 fn booked(rows: &[Value]) -> BTreeMap<String, Booked> {
     let mut all: BTreeMap<String, Booked> = BTreeMap::new();
     for row in rows {
@@ -197,9 +197,9 @@ fn booked(rows: &[Value]) -> BTreeMap<String, Booked> {
     all
 }
 
-/// Every line of a log that has a key or a token.
+/// Finds the log lines that contain a key or a token.
 fn secrets(site: &Site) -> Result<Vec<String>, String> {
-    let token = std::fs::read_to_string(site.token()).map_err(|error| format!("the join token: {error}"))?;
+    let token = std::fs::read_to_string(site.token()).map_err(|error| format!("join token: {error}"))?;
     let secrets = ["key-of-", PROVIDER_KEY, ADMIN_TOKEN, token.trim()];
     let mut found = Vec::new();
     for place in 0..site.nodes {

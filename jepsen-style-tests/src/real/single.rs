@@ -1,5 +1,5 @@
-//! One run. Outside it makes the hosts, starts itself again on the clients' one, and removes all whatever became of that: so a run
-//! that panics or is interrupted leaves nothing behind.
+//! Runs one seed. The outer process creates the hosts, re-executes itself on the clients' host, and removes the hosts
+//! whatever the result, so a run that panics or is interrupted leaves nothing behind.
 
 use std::path::Path;
 
@@ -11,12 +11,12 @@ use super::schedule::{KINDS, Kind, Plan};
 use super::wish::Wish;
 use super::{report, run};
 
-/// Of the places where one promise is broken. The page has all.
+/// The maximum number of violations printed per property. The report has all of them.
 const MOST_PRINTED: usize = 8;
-/// Names the process outside to the one inside.
+/// The environment variable that passes the outer process's id to the inner process.
 const OUTSIDE: &str = "TOLLGATE_REAL_OUTSIDE";
 
-/// The process outside, where this is the one inside.
+/// The outer process's id, if this is the inner process.
 pub(super) fn outside_of() -> Option<String> {
     std::env::var(OUTSIDE).ok()
 }
@@ -25,7 +25,7 @@ pub(super) async fn outside(wish: &Wish, plan: &Plan, out: &Path) -> Result<u8, 
     if let (Some(binary), Some(_)) = (&wish.binary, &wish.planted) {
         machine::require_planted_faults(binary)?;
     }
-    // From here on a signal ends the run, and not this process before it has tidied up.
+    // From here on, a signal ends the run but lets this process clean up first.
     let mut signals = Signals::new()?;
     let process = std::process::id().to_string();
     let hosts = Network::new(&process, plan.nodes).make()?;
@@ -45,7 +45,7 @@ pub(super) async fn outside(wish: &Wish, plan: &Plan, out: &Path) -> Result<u8, 
 
 pub(super) async fn inside(wish: &Wish, process: &str) -> Result<u8, String> {
     let (Some(binary), Some(folder)) = (wish.binary.clone(), wish.out.clone()) else {
-        return Err(format!("{OUTSIDE} is for this program alone"));
+        return Err(format!("{OUTSIDE} is for internal use; unset it"));
     };
     let plan = wish.plan(wish.seeds.0, &KINDS.map(|(_, kind)| kind));
     let site = Site {

@@ -1,38 +1,38 @@
-//! What the command line asks for.
+//! Parses the command line of `real`.
 
 use std::path::PathBuf;
 
 use super::schedule::{KINDS, Kind, LAST_CALM_MS, Plan};
 use crate::sim::dice::Dice;
 
-/// How it is asked.
+/// The usage text.
 pub(super) const USAGE: &str =
     "real [--nodes N] [--seconds N] [--seed N | --seeds FIRST..LAST [--at-once N]] [--together N]
      [--faults partition,kill,pause,restart,clock,link,disk,torn,members,upgrade | none]
      [--distance MS] [--idle] [--binary PATH] [--older PATH] [--planted FAULT] [--out FOLDER]";
 
-/// Runs, as they were asked for. What nobody said is drawn for each seed.
+/// The command-line options. Values that are not given are drawn from each seed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Wish {
     pub(super) nodes: Option<usize>,
     pub(super) seconds: u64,
-    /// From the first up to, but without, the last.
+    /// The seed range, with an exclusive end.
     pub(super) seeds: (u64, u64),
-    /// So many runs side by side.
+    /// The number of runs in parallel.
     pub(super) at_once: usize,
     pub(super) together: Option<u64>,
     pub(super) faults: Option<Vec<Kind>>,
-    /// Between regions, one way, all the time. Nodes stand in three of them in turn.
+    /// The constant one-way latency between regions. Nodes are assigned to three regions round-robin.
     pub(super) distance_ms: u64,
-    /// Nobody sends or changes anything.
+    /// Whether to run without client requests and configuration changes.
     pub(super) is_idle: bool,
-    /// The `tollgate` to try. None: the one beside this program.
+    /// The binary under test. The default is the `tollgate` next to this program.
     pub(super) binary: Option<PathBuf>,
-    /// An older one, with which nodes begin.
+    /// An older binary that nodes run until they are upgraded.
     pub(super) older: Option<PathBuf>,
-    /// A fault in the binary, which has to be built with them.
+    /// The planted fault to enable. The binary must be built with `planted-faults`.
     pub(super) planted: Option<String>,
-    /// Where history, logs and the page go. None: a new folder among temporary files.
+    /// The directory for the history, logs and report. The default is a new temporary directory.
     pub(super) out: Option<PathBuf>,
 }
 
@@ -57,7 +57,7 @@ impl Wish {
             let mut value = || words.next().ok_or_else(|| format!("expected a value after {word}"));
             match word.as_str() {
                 "--nodes" => wish.nodes = Some(size(value()?, 2, 12)?),
-                // Shorter ones leave no time for a fault.
+                // A shorter run has no time for a fault.
                 "--seconds" => wish.seconds = number(value()?, LAST_CALM_MS / 1_000 + 10, 86_400)?,
                 "--seed" => {
                     let seed = number(value()?, 0, u64::MAX - 1)?;
@@ -73,20 +73,20 @@ impl Wish {
                 "--older" => wish.older = Some(value()?.into()),
                 "--planted" => wish.planted = Some(value()?.clone()),
                 "--out" => wish.out = Some(value()?.into()),
-                other => return Err(format!("expected an option, {other} came")),
+                other => return Err(format!("unknown option `{other}`")),
             }
         }
         Ok(wish)
     }
 
-    /// What a seed means here, where `possible` are the kinds of faults that this machine can have.
+    /// The plan for a seed. `available` lists the fault kinds that this machine supports.
     pub(super) fn plan(&self, seed: u64, possible: &[Kind]) -> Plan {
         let mut dice = Dice::new(seed, u64::MAX);
         let is_mixed = dice.chance(1, 2);
         let alone = if possible.is_empty() { Vec::new() } else { vec![dice.pick(possible)] };
         let nodes = dice.pick(&[3, 3, 5, 7]);
         let together = if is_mixed { dice.between(1, 3) } else { 1 };
-        // A single run without more words has all of them.
+        // A single run uses all available kinds by default.
         let is_one = self.seeds.1 - self.seeds.0 == 1;
         let drawn = if is_mixed || is_one { possible.to_vec() } else { alone };
         Plan {
@@ -98,7 +98,7 @@ impl Wish {
         }
     }
 
-    /// The options of a run that does the same.
+    /// The command-line arguments that reproduce `plan`.
     pub(super) fn options(&self, plan: &Plan) -> Vec<String> {
         let named = KINDS.iter().filter(|(_, kind)| plan.kinds.contains(kind)).map(|(name, _)| *name);
         let mut options = vec![
@@ -123,7 +123,7 @@ impl Wish {
 
 fn number(text: &str, least: u64, most: u64) -> Result<u64, String> {
     let number = text.parse().ok().filter(|number| (least..=most).contains(number));
-    number.ok_or_else(|| format!("expected a number from {least} to {most}, {text} came"))
+    number.ok_or_else(|| format!("expected a number from {least} to {most}, got `{text}`"))
 }
 
 fn size(text: &str, least: u64, most: u64) -> Result<usize, String> {
@@ -137,14 +137,14 @@ fn range(text: &str) -> Result<(u64, u64), String> {
     };
     read()
         .filter(|(first, last)| first < last)
-        .ok_or_else(|| format!("expected seeds as 1..100, {text} came"))
+        .ok_or_else(|| format!("expected a seed range such as 1..100, got `{text}`"))
 }
 
 fn kinds(text: &str) -> Result<Vec<Kind>, String> {
     let one = |name: &str| {
         let known = KINDS.iter().find(|(known, _)| *known == name);
         let names = KINDS.map(|(name, _)| name).join(", ");
-        known.map(|(_, kind)| *kind).ok_or_else(|| format!("expected some of {names}; `{name}` came"))
+        known.map(|(_, kind)| *kind).ok_or_else(|| format!("unknown fault `{name}`; expected {names}"))
     };
     text.split(',').filter(|name| !["", "none"].contains(name)).map(one).collect()
 }
@@ -158,12 +158,12 @@ mod tests {
     }
 
     #[test]
-    fn what_was_run_can_be_run_again() {
+    fn generated_arguments_reproduce_the_plan() {
         let all = KINDS.map(|(_, kind)| kind);
-        let wish = read("--seeds 7..99 --seconds 90 --binary b/tollgate --planted X").expect("a good line");
+        let wish = read("--seeds 7..99 --seconds 90 --binary b/tollgate --planted X").expect("valid arguments");
         for seed in 7..99 {
             let plan = wish.plan(seed, &all);
-            let again = Wish::read(&wish.options(&plan)).expect("options of its own");
+            let again = Wish::read(&wish.options(&plan)).expect("generated arguments parse");
             assert_eq!(again.plan(seed, &all), plan);
             assert_eq!(
                 (again.seeds, &again.binary, &again.planted),
@@ -173,9 +173,9 @@ mod tests {
     }
 
     #[test]
-    fn seeds_differ_in_what_happens_and_to_how_many() {
+    fn seeds_vary_the_faults_and_the_cluster_size() {
         let all = KINDS.map(|(_, kind)| kind);
-        let wish = read("--seeds 0..200").expect("a good line");
+        let wish = read("--seeds 0..200").expect("valid arguments");
         let plans: Vec<Plan> = (0..200).map(|seed| wish.plan(seed, &all)).collect();
         for kind in all {
             assert!(plans.iter().any(|plan| plan.kinds == [kind]), "{kind:?} alone");
@@ -185,14 +185,14 @@ mod tests {
     }
 
     #[test]
-    fn what_makes_no_sense_is_named() {
+    fn errors_name_the_invalid_argument() {
         for (line, named) in [
             ("--nodes 1", "from 2 to 12"),
             ("--seconds 5", "from 35"),
-            ("--faults fire", "`fire` came"),
-            ("--seeds 5..3", "5..3 came"),
+            ("--faults fire", "unknown fault `fire`"),
+            ("--seeds 5..3", "got `5..3`"),
             ("--seed", "a value after --seed"),
-            ("--speed 3", "--speed came"),
+            ("--speed 3", "unknown option `--speed`"),
         ] {
             let problem = read(line).expect_err(line);
             assert!(problem.contains(named), "{line}: {problem}");

@@ -1,5 +1,5 @@
-//! Answers that come in pieces, and of which nobody knows how long they get: the hold grows with them as it does at a gateway,
-//! and where there is no more, the provider is told to end. It writes on until it hears that.
+//! Streamed responses of unknown length. As in the gateway, the reservation grows with the response, and the request is
+//! cancelled when no more can be reserved. The provider keeps generating until the cancellation reaches it.
 
 use tollgate_ratelimit::answer::{Arrived, Growth, Step, Typical};
 use tollgate_ratelimit::unit::Amount;
@@ -9,42 +9,42 @@ use super::plan::{Told, Writer};
 use super::truth::Answered;
 use super::world::{Event, World};
 
-/// So long a gateway waits for more.
+/// The time that the gateway waits for a reservation extension.
 const PATIENCE_MS: u64 = 250;
-/// A provider hears after so long at most that it should end.
+/// The maximum time until a provider notices a cancellation.
 const DEAF_MS: u64 = 100;
 
-/// An answer on its way.
+/// A response that is being streamed.
 #[derive(Debug)]
 pub struct Answer {
     writer: Writer,
     growth: Growth,
     began_ms: u64,
-    /// Pieces that came.
+    /// The number of chunks received.
     pieces: u64,
     wish: Option<Wish>,
-    /// Tokens a second, as the node thinks.
+    /// The node's estimate of the rate, in tokens per second.
     pace: u64,
     slept: bool,
 }
 
-/// More that was asked for.
+/// A pending reservation extension.
 #[derive(Debug)]
 struct Wish {
-    /// Tokens that would be held then.
+    /// The total tokens reserved if the extension is granted.
     to: u64,
     ticket: Option<Ticket>,
 }
 
 impl Writer {
-    /// Tokens a second.
+    /// Tokens per second.
     pub fn pace(self) -> u64 {
         self.piece * 1_000 / self.every_ms
     }
 }
 
 impl Answer {
-    /// Nothing has come yet. `held` tokens are held of the `longest` that there may be.
+    /// Starts a stream with `reserved` of at most `max_tokens` tokens reserved.
     pub(super) fn new(writer: Writer, (held, longest): (u64, u64), typical: &Typical, now_ms: u64) -> Self {
         let pace = typical.pace();
         let growth = match writer.told {
@@ -54,7 +54,7 @@ impl Answer {
         Self { writer, growth, began_ms: now_ms, pieces: 0, wish: None, pace, slept: false }
     }
 
-    /// Tokens that have come of an answer of this length.
+    /// The tokens received so far of a response with `length` tokens in total.
     fn arrived(&self, length: u64) -> Arrived {
         let Writer { piece, .. } = self.writer;
         Arrived { tokens: (self.pieces * piece).min(length), largest: piece }
@@ -62,7 +62,7 @@ impl Answer {
 }
 
 impl World {
-    /// A piece has come, or all that came while the node slept.
+    /// Receives the next chunk, or all chunks that arrived while the node was suspended.
     pub(super) fn piece(&mut self, node: usize, number: u64) {
         let now_ms = self.now_ms;
         let Some(running) = self.nodes[node].running.get_mut(&number) else { return };
@@ -83,7 +83,7 @@ impl World {
         self.look_soon(node);
     }
 
-    /// More is held for an answer where it needs that, or it ends.
+    /// Extends the reservation if the stream needs more, or truncates the stream.
     fn grow(&mut self, node: usize, number: u64) {
         loop {
             let now = self.nodes[node].clock(self.now_ms);
@@ -106,7 +106,7 @@ impl World {
         }
     }
 
-    /// Says what came of it, unless that takes a while.
+    /// Requests an extension. Returns `None` if the result is not known yet.
     fn ask_for_more(&mut self, node: usize, number: u64, to: u64) -> Option<Result<(), Refused>> {
         let now = self.nodes[node].clock(self.now_ms);
         let wallet = self.nodes[node].serving().map(|serving| serving.wallet.clone())?;
@@ -147,7 +147,7 @@ impl World {
         Ok(())
     }
 
-    /// Who waited for more knows whether there is.
+    /// Handles the result of an extension request that had to wait.
     pub(super) fn answered_for_more(&mut self, node: usize, number: u64, result: Result<Hold, Refused>) {
         let result = self.take_over(node, number, result);
         self.grown(node, number, result);
@@ -168,13 +168,14 @@ impl World {
         }
     }
 
-    /// Whether nobody has said no, and the ledger has enough: what comes meanwhile is paid in a moment.
+    /// Whether a pending extension is merely late: the ledger has enough, so tokens that arrive meanwhile will soon be
+    /// covered.
     fn is_late(&self, node: usize, number: u64, arrived: Arrived) -> bool {
         let answer = self.nodes[node].running[&number].answer.as_ref();
         answer.is_some_and(|one| self.has_free(node, number, arrived.tokens + one.growth.ahead(arrived)))
     }
 
-    /// Whether each budget of a request has what it lacks of `to` tokens, and nobody else holds that.
+    /// Whether each of the request's budgets has enough free to extend the reservation to `to` tokens.
     fn has_free(&self, node: usize, number: u64, to: u64) -> bool {
         let running = &self.nodes[node].running[&number];
         let ledger = &self.cluster.ledger;
@@ -188,7 +189,7 @@ impl World {
         running.more(to).into_iter().enumerate().all(is_free)
     }
 
-    /// There is no more: the provider is told to end, and what it may have written meanwhile is charged.
+    /// Cancels the request, and charges for the tokens that the provider may generate before it stops.
     fn cut(&mut self, node: usize, number: u64, arrived: Arrived) {
         let deaf_ms = self.dice.between(0, DEAF_MS);
         let Some(running) = self.nodes[node].running.get_mut(&number) else { return };
@@ -198,11 +199,11 @@ impl World {
         let heard_ms = self.now_ms + deaf_ms - answer.began_ms;
         let written = (heard_ms / answer.writer.every_ms * answer.writer.piece).min(running.request.actual);
         self.figures.cut += 1;
-        self.note(|| format!("node {node}: request {number} is ended at {} tokens", arrived.tokens));
+        self.note(|| format!("node {node}: request {number} is truncated at {} tokens", arrived.tokens));
         self.finish(node, number, (written, charged));
     }
 
-    /// An answer has ended: its provider wrote so much, and so much is charged.
+    /// Ends a stream for which the provider generated `generated` tokens and `charged` are charged.
     fn finish(&mut self, node: usize, number: u64, (written, charged): (u64, u64)) {
         let now_ms = self.now_ms;
         let one = &mut self.nodes[node];

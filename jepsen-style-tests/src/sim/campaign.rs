@@ -1,4 +1,4 @@
-//! Many seeds, or one of them looked at closely, as the command line asks for it.
+//! Runs the quota simulator on a range of seeds or traces one seed, and parses its command line.
 
 use std::fmt::Write as _;
 use std::ops::Range;
@@ -14,16 +14,16 @@ use super::world::Figures;
 use super::{Tracing, run};
 use crate::properties::Violated;
 
-/// How it is asked.
+/// The usage text.
 pub const USAGE: &str = "sim [--seeds A..B] [--events N] [--fault NAME] [--threads N]\n\
                          sim --seed S [--trace] [--events N] [--fault NAME]      (or SEED=S)";
 
-/// Lines of a story that are printed: what came before is seldom what went wrong.
+/// The number of final trace lines to print. Earlier lines rarely show the cause.
 const LINES: usize = 400;
-/// Runs that shorten a failing plan.
+/// The maximum number of runs for minimising a failing plan.
 const TRIES: usize = 400;
 
-/// What the command line asks for.
+/// The command-line options.
 #[derive(Clone, Debug)]
 pub struct Wish {
     seeds: Range<u64>,
@@ -34,7 +34,7 @@ pub struct Wish {
 }
 
 impl Wish {
-    /// Reads it.
+    /// Parses the command-line arguments. `seed` is the value of the `SEED` environment variable.
     pub fn read(words: &[String], seed: Option<&str>) -> Result<Self, String> {
         let mut wish = Self { seeds: 0..500, events: 10_000, fault: None, tracing: Tracing::Off, threads: 2 };
         if let Some(seed) = seed {
@@ -50,7 +50,7 @@ impl Wish {
                 "--threads" => wish.threads = number(value()?)?.max(1),
                 "--fault" => wish.fault = Some(named(value()?)?),
                 "--trace" => wish.tracing = Tracing::On,
-                other => return Err(format!("expected an option, {other} came")),
+                other => return Err(format!("unknown option `{other}`")),
             }
         }
         Ok(wish)
@@ -58,7 +58,7 @@ impl Wish {
 }
 
 fn number(text: &str) -> Result<u64, String> {
-    text.replace('_', "").parse().map_err(|_| format!("expected a number, {text} came"))
+    text.replace('_', "").parse().map_err(|_| format!("expected a number, got `{text}`"))
 }
 
 fn one(text: &str) -> Result<Range<u64>, String> {
@@ -67,14 +67,14 @@ fn one(text: &str) -> Result<Range<u64>, String> {
 }
 
 fn range(text: &str) -> Result<Range<u64>, String> {
-    let (from, to) = text.split_once("..").ok_or_else(|| format!("expected A..B, {text} came"))?;
+    let (from, to) = text.split_once("..").ok_or_else(|| format!("expected A..B, got `{text}`"))?;
     Ok(number(from)?..number(to)?)
 }
 
 fn named(name: &str) -> Result<Fault, String> {
     crate::planted::require()?;
     let found = fault::ALL.into_iter().find(|fault| format!("{fault:?}") == name);
-    found.ok_or_else(|| format!("expected one of {:?}, {name} came", fault::ALL))
+    found.ok_or_else(|| format!("unknown fault `{name}`; expected one of {:?}", fault::ALL))
 }
 
 /// A seed that failed.
@@ -82,40 +82,40 @@ fn named(name: &str) -> Result<Fault, String> {
 pub struct Failed {
     /// The seed.
     pub seed: u64,
-    /// What did not hold.
+    /// The violation that the run found.
     pub violated: Violated,
 }
 
-/// Many runs.
+/// A set of simulator runs.
 #[derive(Clone, Debug)]
 pub struct Campaign {
-    /// Of these seeds.
+    /// The seeds to run.
     pub seeds: Range<u64>,
-    /// Each so long.
+    /// The number of events per run before the faults end.
     pub events: u64,
-    /// With this guard taken away.
+    /// The planted fault, if any.
     pub fault: Option<Fault>,
-    /// On so many threads.
+    /// The number of worker threads.
     pub threads: u64,
 }
 
-/// What a campaign found.
+/// The results of a campaign.
 #[derive(Clone, Debug, Default)]
 pub struct Found {
-    /// Seeds that were run.
+    /// The number of seeds that were run.
     pub seeds: u64,
-    /// Things that happened in them.
+    /// The total number of events.
     pub events: u64,
-    /// Failures, by seed.
+    /// Failures, sorted by seed.
     pub failed: Vec<Failed>,
-    /// What became of requests in all of them.
+    /// Event counts over all runs.
     pub figures: Figures,
 }
 
 impl Campaign {
-    /// Runs all seeds, or up to so many failures.
+    /// Runs all seeds, stopping early after `max_failures` failures.
     pub fn run(&self, most_failures: usize) -> Found {
-        std::panic::set_hook(Box::new(|_| {})); // A panic is a finding, and reported as one.
+        std::panic::set_hook(Box::new(|_| {})); // Panics are reported as violations.
         let next = AtomicU64::new(self.seeds.start);
         let found = Mutex::new(Found::default());
         std::thread::scope(|scope| {
@@ -137,7 +137,7 @@ impl Campaign {
                 });
             }
         });
-        drop(std::panic::take_hook()); // What is found is for the caller to tell.
+        drop(std::panic::take_hook()); // The caller's own panics must be visible.
         let mut found = found.into_inner().unwrap_or_else(PoisonError::into_inner);
         found.failed.sort_by_key(|failed| failed.seed);
         found
@@ -148,7 +148,7 @@ fn lock(found: &Mutex<Found>) -> std::sync::MutexGuard<'_, Found> {
     found.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Does what was asked for, and prints what came of it.
+/// Runs the campaign that `options` describes and prints the results.
 pub fn grant(wish: &Wish) -> ExitCode {
     let Wish { seeds, events, fault, tracing, threads } = wish.clone();
     let campaign = Campaign { seeds: seeds.clone(), events, fault, threads };
@@ -170,15 +170,15 @@ pub fn grant(wish: &Wish) -> ExitCode {
     ExitCode::FAILURE
 }
 
-/// A failing seed's shortest plan that still fails, and what happens in it.
+/// Minimises a failing seed's plan, and formats the remaining actions and their trace.
 pub fn story(seed: u64, events: u64, fault: Option<Fault>) -> String {
     let shortest = minimise(&Plan::new(seed, events), fault, TRIES);
     let report = run(&shortest, fault, Tracing::On);
-    let mut text = format!("\nSEED={seed}, {} actions are enough:\n", shortest.actions.len());
+    let mut text = format!("\nSEED={seed}, minimised to {} actions:\n", shortest.actions.len());
     for action in &shortest.actions {
         _ = writeln!(text, "{:>8} {:?}", action.at_ms, action.what);
     }
-    text.push_str("\nwhat happened:\n");
+    text.push_str("\ntrace:\n");
     let skipped = report.trace.len().saturating_sub(LINES);
     for line in &report.trace[skipped..] {
         text.push_str(line);

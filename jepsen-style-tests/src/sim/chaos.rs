@@ -1,4 +1,4 @@
-//! What is done to the cluster from outside.
+//! Executes the plan's actions: client requests, faults and operator commands.
 
 use tollgate_ratelimit::budget::Budget;
 use tollgate_ratelimit::ledger::command::Command;
@@ -12,7 +12,7 @@ use super::world::{Event, World};
 use crate::properties::Violated;
 
 impl World {
-    /// Does it.
+    /// Executes one action.
     pub(super) fn act(&mut self, what: What) -> Result<(), Violated> {
         if !matches!(what, What::Request(_)) {
             self.note(|| format!("{what:?}"));
@@ -48,7 +48,7 @@ impl World {
         Ok(())
     }
 
-    /// A budget is missing for a while, in which the leader compares the ledger with what is wanted twice.
+    /// Removes a budget from the configuration for `gap_ms`, during which the leader reconciles the ledger twice.
     fn miss(&mut self, number: usize, gap_ms: u64) {
         self.without(number);
         self.queue.push(self.now_ms + gap_ms / 2, Event::Without(number));
@@ -56,7 +56,7 @@ impl World {
         self.queue.push(self.now_ms + gap_ms, Event::Operate(again));
     }
 
-    /// The leader makes the ledger's budgets those that are wanted: all but one.
+    /// Reconciles the ledger with a configuration that lacks budget `number`.
     pub(super) fn without(&mut self, number: usize) {
         let budget = &self.plan.shape.budgets[number];
         let known = self.cluster.ledger.budgets().map(|(_, known)| known);
@@ -66,7 +66,7 @@ impl World {
         }
     }
 
-    /// An operator's command: without a leader it is refused, and the operator lets it be.
+    /// Proposes an operator's command. Without a leader the command fails and is not retried.
     pub(super) fn operate(&mut self, command: Command) {
         if self.cluster.has_leader {
             self.propose(command, Vec::new());
@@ -85,7 +85,7 @@ impl World {
         }
     }
 
-    /// Only a node that nobody hears of is given up.
+    /// Forgets a node, but only if it is down or unreachable.
     fn forget(&mut self, node: usize) {
         let one = &self.nodes[node];
         if matches!(one.life, Life::Down) || one.cut_off_until > self.now_ms {
@@ -104,10 +104,10 @@ impl World {
         self.operate(Command::SetBudget(Box::new(budget)));
     }
 
-    /// All faults are over: everything is reachable, and every node that may come back does.
+    /// Ends all faults: removes partitions, resumes suspended nodes and restarts stopped ones.
     pub(super) fn heal(&mut self) {
         self.healed = true;
-        self.note(|| "all faults are over".to_owned());
+        self.note(|| "all faults have ended".to_owned());
         for node in 0..self.nodes.len() {
             let one = &mut self.nodes[node];
             one.sleeps_until = one.sleeps_until.min(self.now_ms);

@@ -1,6 +1,6 @@
-//! The ledger behind a Raft that is only as much of one as the ledger can see: a log that all members apply in the same
-//! order, at most one leader, and proposals of a leader that was replaced, of which the first few are committed and the
-//! others are not.
+//! The ledger behind an abstract Raft. It models only what the ledger can observe: a log that all replicas apply in the
+//! same order, and at most one leader. When a leader is replaced, a prefix of its pending proposals commits and the
+//! rest is lost.
 
 use std::collections::VecDeque;
 
@@ -14,42 +14,42 @@ use crate::properties::Violated;
 
 const NAME: [u8; 16] = *b"simulated-cluste";
 
-/// Who is to be answered: a node, and which run of it.
+/// Identifies a process: the node's index and its run number.
 pub type Asker = (usize, u64);
 
-/// A command on its way into the log.
+/// A command that is proposed but not committed yet.
 #[derive(Debug)]
 pub struct Proposal {
-    /// Its number.
+    /// The proposal's sequence number.
     pub number: u64,
-    /// What.
+    /// The proposed command.
     pub command: Command,
     /// The leader's clock when it was proposed.
     pub stamp: Timestamp,
-    /// Who is to be answered, one a batch.
+    /// The processes that await a response, one per batch.
     pub askers: Vec<Asker>,
 }
 
-/// See the file's purpose.
+/// Two ledger replicas and the state of the abstract Raft.
 pub struct Cluster {
-    /// When the run begins.
+    /// Cluster time at the start of the run.
     start: Timestamp,
-    /// The member that answers.
+    /// The replica that produces responses.
     pub ledger: Ledger,
-    /// Another member, and what it has still to apply.
+    /// A second replica, and the commands that it has not applied yet.
     follower: Ledger,
     behind: VecDeque<(Command, Timestamp)>,
     /// Whether there is a leader.
     pub has_leader: bool,
-    /// How far the leader's clock is off.
+    /// The offset of the leader's clock.
     pub skew_ms: i64,
-    /// Batches that go into the next proposal.
+    /// Batches for the next proposal.
     pub inbox: Vec<(Asker, Batch)>,
-    /// Proposed and not committed, in order.
+    /// Uncommitted proposals, in order.
     pub under_way: VecDeque<Proposal>,
     next_proposal: u64,
     last_commit_at: u64,
-    /// Commands applied.
+    /// The number of commands applied.
     pub applied: u64,
 }
 
@@ -71,7 +71,7 @@ impl Cluster {
         }
     }
 
-    /// Proposes a command. Says its number, and when it will be committed: never before one that was proposed earlier.
+    /// Proposes a command. Returns its number and its commit time, which is never before that of an earlier proposal.
     pub fn propose(&mut self, command: Command, askers: Vec<Asker>, time: Time) -> (u64, u64) {
         self.next_proposal += 1;
         let wall = self.start.0.saturating_add(time.now_ms).saturating_add_signed(self.skew_ms);
@@ -81,12 +81,12 @@ impl Cluster {
         (number, self.last_commit_at)
     }
 
-    /// The proposal of that number, if its leader has not been replaced.
+    /// Takes the proposal with this number, unless its leader has been replaced.
     pub fn committed(&mut self, number: u64) -> Option<Proposal> {
         if self.under_way.front()?.number == number { self.under_way.pop_front() } else { None }
     }
 
-    /// The leader is gone. Gives the proposals that the next one finds in its log.
+    /// Removes the leader. Returns the pending proposals that survive in the next leader's log.
     pub fn depose(&mut self, dice: &mut Dice) -> Vec<Proposal> {
         self.has_leader = false;
         self.inbox.clear();
@@ -95,13 +95,13 @@ impl Cluster {
         all.into_iter().take(kept).collect()
     }
 
-    /// Notes that this was applied: the other member will.
+    /// Queues an applied command for the follower.
     pub fn follow(&mut self, command: Command, stamp: Timestamp) {
         self.applied += 1;
         self.behind.push_back((command, stamp));
     }
 
-    /// The other member applies up to `most` commands.
+    /// Applies up to `max` queued commands to the follower.
     pub fn catch_up(&mut self, most: usize) {
         for _ in 0..most {
             let Some((command, stamp)) = self.behind.pop_front() else { return };
@@ -109,42 +109,42 @@ impl Cluster {
         }
     }
 
-    /// The other member starts again from its own snapshot.
+    /// Restores the follower from its own snapshot.
     pub fn restore_follower(&mut self) -> Result<(), Violated> {
         let bytes = bytes(&self.follower);
         self.follower = restored(&bytes)?;
         Ok(())
     }
 
-    /// The other member answers from now on, with all that was committed.
+    /// Lets the follower catch up, and swaps the roles of the two replicas.
     pub fn change_places(&mut self) {
         self.catch_up(usize::MAX);
         std::mem::swap(&mut self.ledger, &mut self.follower);
     }
 
-    /// Both members' states as bytes, once the other one has caught up.
+    /// Lets the follower catch up, and serializes both replicas.
     pub fn states(&mut self) -> (Vec<u8>, Vec<u8>) {
         self.catch_up(usize::MAX);
         (bytes(&self.ledger), bytes(&self.follower))
     }
 }
 
-/// When something is proposed, and how long it takes.
+/// The timing of a proposal.
 #[derive(Clone, Copy, Debug)]
 pub struct Time {
-    /// Now.
+    /// The time of the proposal.
     pub now_ms: u64,
-    /// From the proposal to the commit.
+    /// The time from the proposal to its commit.
     pub takes_ms: u64,
 }
 
 fn bytes(ledger: &Ledger) -> Vec<u8> {
-    let mut writer = Writer::begin(NAME, Vec::new()).expect("memory takes all that is written");
-    ledger.write(&mut writer).expect("memory takes all that is written");
-    writer.finish().expect("memory takes all that is written")
+    let mut writer = Writer::begin(NAME, Vec::new()).expect("writing to a Vec cannot fail");
+    ledger.write(&mut writer).expect("writing to a Vec cannot fail");
+    writer.finish().expect("writing to a Vec cannot fail")
 }
 
 fn restored(bytes: &[u8]) -> Result<Ledger, Violated> {
-    let mut reader = Reader::begin(bytes).expect("a header that was just written");
-    Ledger::read(&mut reader, 3).map_err(|why| Violated::new("restored", format!("{why:?}")))
+    let mut reader = Reader::begin(bytes).expect("the header was just written");
+    Ledger::read(&mut reader, 3).map_err(|why| Violated::new("snapshots restore", format!("{why:?}")))
 }

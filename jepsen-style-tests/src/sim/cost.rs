@@ -1,14 +1,14 @@
-//! What so many tokens are, in every unit that a budget counts.
+//! Converts a token count to usage, cost and every budget unit.
 
 use tollgate_ratelimit::unit::{Amount, Measured, Unit};
 use tollgate_ratelimit::{Row, Usage};
 
-/// Nano-dollars a token.
+/// Nano-dollars per token.
 pub(super) const PRICE: u64 = 50;
-/// What an expression counts: of which kind tokens are matters to it.
+/// The cost expression, which weights input and output tokens differently.
 pub(super) const EXPRESSION: &str = "input + 4 * output";
 
-/// A third of them input, of which a half is cached; a quarter of the rest reasoning.
+/// Splits `tokens`: a third is input, half of it cached; the rest is output, a quarter of it reasoning.
 pub(super) fn usage(tokens: u64) -> Usage {
     let input = tokens / 3;
     let output = tokens - input;
@@ -16,7 +16,7 @@ pub(super) fn usage(tokens: u64) -> Usage {
     Usage { input, cached_input, cache_creation_input: 0, output, reasoning, total: tokens }
 }
 
-/// How much more a request's usage is when it may have so many tokens rather than so few.
+/// The additional usage when a request grows from `few` to `many` tokens.
 pub(super) fn usage_between(few: u64, many: u64) -> Usage {
     let (few, many) = (usage(few), usage(many));
     Usage {
@@ -29,15 +29,15 @@ pub(super) fn usage_between(few: u64, many: u64) -> Usage {
     }
 }
 
-/// What one request of so many tokens is.
+/// The amount in `unit` of one request with `tokens` tokens.
 pub(super) fn amount(unit: &Unit, tokens: u64) -> Amount {
     let usage = usage(tokens);
     let expressions = [(EXPRESSION.to_owned(), usage.input + 4 * usage.output)];
     let measured = Measured { usage, cost_nano_usd: tokens * PRICE, expressions: &expressions };
-    unit.of(&measured).expect("plans know one expression")
+    unit.of(&measured).expect("plans use only `EXPRESSION`")
 }
 
-/// Its row.
+/// The ledger row of one request with `tokens` tokens.
 pub(super) fn row(tokens: u64) -> Row {
     Row { requests: 1, usage: usage(tokens), cost_nano_usd: tokens * PRICE, prices: 1, ..Row::default() }
 }

@@ -1,12 +1,13 @@
-//! Numbers that look random and are the same in each run, from a seed, by splitmix64. Whole numbers only: floating point need
-//! not be the same on another machine.
+//! A deterministic random number generator (SplitMix64). It uses only integers, because floating-point results can
+//! differ between machines.
 
-/// A seed and its place in the sequence.
+/// The generator's state.
 #[derive(Clone, Debug)]
 pub struct Dice(u64);
 
 impl Dice {
-    /// A sequence of its own for each purpose, so that one more throw here changes nothing there.
+    /// Creates an independent sequence for each `purpose`, so that an extra draw for one purpose does not affect the
+    /// others.
     pub const fn new(seed: u64, purpose: u64) -> Self {
         Self(seed.wrapping_mul(0x2545_f491_4f6c_dd1d) ^ purpose.wrapping_mul(0x9e37_79b9_7f4a_7c15))
     }
@@ -19,35 +20,36 @@ impl Dice {
         mixed ^ (mixed >> 31)
     }
 
-    /// From 0 up to, but without, `bound`; 0 for a bound of 0.
+    /// A number in `0..bound`, or 0 if `bound` is 0.
     pub fn below(&mut self, bound: u64) -> u64 {
         self.next() % bound.max(1)
     }
 
-    /// The same as an index.
+    /// Like `below`, for indexes.
     ///
     /// # Panics
-    /// Never: what is below an index is one.
+    /// Never: the result is below a `usize`.
     pub fn index(&mut self, bound: usize) -> usize {
-        usize::try_from(self.below(bound as u64)).expect("below an index")
+        usize::try_from(self.below(bound as u64)).expect("the value is below a usize")
     }
 
-    /// From `low` to `high`, both included.
+    /// A number in `low..=high`.
     pub fn between(&mut self, low: u64, high: u64) -> u64 {
         low + self.below(high.saturating_sub(low) + 1)
     }
 
-    /// True in `parts` of `of` throws.
+    /// Returns true with probability `parts / of`.
     pub fn chance(&mut self, parts: u64, of: u64) -> bool {
         self.below(of) < parts
     }
 
-    /// One of these.
+    /// A random element of `from`.
     pub fn pick<T: Copy>(&mut self, from: &[T]) -> T {
         from[self.index(from.len())]
     }
 
-    /// A delay of `mean_ms` on average, often less and sometimes many times more: halvings stand for an exponential.
+    /// A delay with a mean of about `mean_ms` and a long tail. A geometric distribution approximates an exponential
+    /// one.
     pub fn delay_ms(&mut self, mean_ms: u64) -> u64 {
         let halvings = u64::from(self.next().trailing_zeros().min(8));
         mean_ms * halvings / 2 + self.below(mean_ms + 1)

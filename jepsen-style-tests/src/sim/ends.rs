@@ -1,5 +1,5 @@
-//! How a request ends: what it did cost is spent, then the journal says so, then it is in a row for the ledger. A process may
-//! die between every two of these, and speak to the ledger as well.
+//! The three steps that end a request: spend the cost in the wallet, write it to the journal, and add it to a row for
+//! the ledger. Between any two steps, the process may die or send a batch.
 
 use std::borrow::Cow;
 
@@ -15,20 +15,20 @@ use super::requests::{Running, place};
 use super::truth::{Known, Spent};
 use super::world::{Event, World};
 
-/// A request that ended and is in no row yet.
+/// A request that has ended but is not in a row yet.
 #[derive(Debug)]
 pub struct Ending {
     spending: Spending,
-    /// Which buckets its parts are of.
+    /// The bucket of each part.
     buckets: Vec<BucketName>,
     key: RowKey,
     tokens: u64,
-    /// Its place in the truth's list.
+    /// The request's index in `GroundTruth::requests`.
     sent: usize,
 }
 
 impl World {
-    /// A request ends.
+    /// Ends a request.
     pub(super) fn end(&mut self, node: usize, number: u64) {
         let Some(running) = self.nodes[node].running.remove(&number) else { return };
         if running.request.fate == Fate::Vanishes {
@@ -72,7 +72,7 @@ impl World {
         self.truth.requests[sent].is_spent = true;
         let hour = self.plan.shape.start.plus(self.now_ms).hour();
         let key = RowKey { hour, ..self.truth.requests[sent].key.clone() };
-        self.note(|| format!("node {node}: request {number} did cost {tokens}"));
+        self.note(|| format!("node {node}: request {number} cost {tokens}"));
         let buckets = parts.iter().map(|(allotment, _)| allotment.name().clone()).collect();
         self.nodes[node].ending.insert(number, Ending { spending, buckets, key, tokens, sent });
         if self.goes_on_at_once() {
@@ -83,11 +83,11 @@ impl World {
         }
     }
 
-    /// The journal notes what a request did cost.
+    /// Writes a request's cost to the journal.
     pub(super) fn settle(&mut self, node: usize, number: u64) {
         let one = &mut self.nodes[node];
         let Some(ending) = one.ending.get_mut(&number) else { return };
-        // Named when it is noted: a first lease may have come since it was spent.
+        // Look up the lease now, because the first lease may have arrived since the amount was spent.
         let parts = ending.spending.parts().map(|PaidPart { part, lease, paid }| Noted {
             place: lease.map_or_else(|| Place::Bucket(ending.buckets[part].clone()), Place::Lease),
             spent: Notes { leased: paid.leased, overrun: paid.overrun },
@@ -109,7 +109,7 @@ impl World {
         }
     }
 
-    /// What it did cost is in a row.
+    /// Adds a request's cost to the rows for the next batch.
     pub(super) fn book(&mut self, node: usize, number: u64) {
         let Some(Ending { spending, key, tokens, .. }) = self.nodes[node].ending.remove(&number) else {
             return;
@@ -121,13 +121,14 @@ impl World {
         self.dice.chance(2, 3)
     }
 
-    /// Late enough now and then for batches to leave, answers to come, windows to end.
+    /// A random time in the near future, sometimes late enough for batches, responses or a window's end to intervene.
     fn a_bit_later(&mut self) -> u64 {
         let mean_ms = self.dice.pick(&[1, 10, 100]);
         self.now_ms + 1 + self.dice.delay_ms(mean_ms)
     }
 
-    /// The process dies: providers spend a part of what was held, and nobody says how much.
+    /// Records the in-flight requests of a dying process. Providers spend a part of each reservation, which the node
+    /// never learns.
     pub(super) fn consume_open(&mut self, node: usize) {
         for (_, running) in std::mem::take(&mut self.nodes[node].running) {
             let session = self.truth.requests[running.sent].session;

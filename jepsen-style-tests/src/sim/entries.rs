@@ -1,4 +1,4 @@
-//! What operators enter: credits to buckets, corrections of rows, and calendars that are made longer before they run out.
+//! Operator adjustments (bucket credits and row corrections), and the extension of calendar windows.
 
 use tollgate_ratelimit::RowKey;
 use tollgate_ratelimit::ledger::command::{Adjustment, BucketAdjustment, Command};
@@ -9,17 +9,17 @@ use tollgate_ratelimit::window::{Window, upcoming};
 use super::cost::PRICE;
 use super::world::World;
 
-/// Calendars that end within this time are made longer…
+/// A calendar is extended if it ends within this time.
 const AHEAD_MS: u64 = 20_000;
-/// …by so many windows.
+/// The number of windows that an extension adds.
 const LONGER_BY: usize = 3;
 
-/// Which window an entry is about.
+/// The window that an adjustment applies to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum When {
-    /// The current one.
+    /// The current window.
     Now,
-    /// The one before.
+    /// The previous window.
     Late,
 }
 
@@ -54,7 +54,8 @@ impl World {
         self.enter(Vec::new(), vec![(key, change)]);
     }
 
-    /// What an id stands for was booked, if it was: this is another entry under it.
+    /// Resubmits the last adjustment's id with different amounts. The ledger must ignore it if the original was
+    /// applied.
     pub(super) fn repeat(&mut self) {
         let Some(mut entry) = self.last_entry.clone() else { return };
         entry.buckets.iter_mut().for_each(|change| change.amount += 1);
@@ -74,7 +75,7 @@ impl World {
         self.operate(Command::Adjust(Box::new(entry)));
     }
 
-    /// The leader looks after calendars, not at once: they may run out.
+    /// Extends calendars that are about to end. This runs at random, so that some calendars do run out.
     pub(super) fn extend_calendars(&mut self) {
         if !self.dice.chance(1, 8) {
             return;
@@ -85,7 +86,7 @@ impl World {
             let Window::Fixed(fixed) = &budget.window else { continue };
             let Some(last) = fixed.boundaries.last() else { continue };
             let boundaries = upcoming(fixed.every, &fixed.zone, *last, LONGER_BY);
-            let boundaries = boundaries.expect("zones that every database has");
+            let boundaries = boundaries.expect("every time zone database has these zones");
             self.operate(Command::ExtendCalendar { name: budget.name, boundaries });
         }
     }

@@ -1,5 +1,5 @@
-//! A node's disk: the journals of its sessions, of which only a part is flushed. Files are begun anew from time to time, with
-//! a checkpoint; a process may die while it writes one, and power may take or spoil what was not flushed.
+//! A simulated disk with the journals of a node's sessions. Files are rotated with a checkpoint, a process may die
+//! while it writes one, and a power failure may lose or corrupt unflushed data.
 
 use std::collections::BTreeMap;
 
@@ -8,40 +8,40 @@ use tollgate_ratelimit::ledger::command::SessionId;
 
 use super::dice::Dice;
 
-/// Room that is made ahead is zeros.
+/// The maximum length of preallocated space, which reads as zeros.
 const MOST_ROOM: usize = 64;
 
-/// One file.
+/// A journal file.
 #[derive(Clone, Debug)]
 struct File {
     bytes: Vec<u8>,
     flushed: usize,
-    /// What is behind this is not as it was written.
+    /// The offset from which the contents are lost or corrupt.
     spoilt_at: usize,
-    /// What the session had written when this file was begun: places in a journal go on from file to file.
+    /// The bytes that the session wrote to earlier files. Journal offsets continue across files.
     base: usize,
 }
 
-/// The journal that is written.
+/// The journal that is being written.
 #[derive(Debug)]
 struct Current {
     session: SessionId,
     writer: Writer,
-    /// What it says so far.
+    /// The state that its records describe so far.
     books: Books,
 }
 
-/// See the file's purpose.
+/// A node's journal files.
 #[derive(Debug, Default)]
 pub struct Disk {
-    /// The newest of a session last.
+    /// Each session's files, oldest first.
     files: BTreeMap<SessionId, Vec<File>>,
     next_file: u64,
     current: Option<Current>,
 }
 
 impl Disk {
-    /// Begins the journal of a session.
+    /// Starts the journal of a session.
     pub fn open(&mut self, opened: Opened) {
         let mut bytes = Vec::new();
         let writer = self.begin(&mut bytes);
@@ -51,23 +51,23 @@ impl Disk {
         self.flush();
     }
 
-    /// Appends to the current session's journal. Says where the record ends.
+    /// Appends a record to the current journal. Returns the offset at which the record ends.
     pub fn append(&mut self, record: &Record<'_>) -> usize {
         let Some(Current { session, writer, books }) = &mut self.current else { return 0 };
         let Some(file) = self.files.get_mut(session).and_then(|files| files.last_mut()) else { return 0 };
-        books.apply(record.clone()).expect("what a node writes follows what it wrote before");
+        books.apply(record.clone()).expect("a node writes records in a valid order");
         writer.append(record, &mut file.bytes).expect("the simulator's records are short");
         file.base + file.bytes.len()
     }
 
-    /// What is written is kept, whatever happens.
+    /// Makes everything written so far durable.
     pub fn flush(&mut self) {
         for file in self.files.values_mut().flatten() {
             file.flushed = file.bytes.len();
         }
     }
 
-    /// The journal goes on in a new file. The old one is there for a while longer, or not.
+    /// Continues the journal in a new file. The old files are kept or deleted at random.
     pub fn rotate(&mut self, dice: &mut Dice) {
         let Some(Current { session, books, .. }) = &self.current else { return };
         let (session, books) = (*session, books.clone());
@@ -81,7 +81,7 @@ impl Disk {
         self.current = Some(Current { session, writer, books });
     }
 
-    /// The process goes on as another session after the ledger has closed its own.
+    /// Starts a new session's journal from the current one, after the ledger has closed the old session.
     pub fn resume(&mut self, opened: Opened, last: LastBatch) {
         let Some(Current { session: old, books, .. }) = self.current.take() else { return };
         let books = books.resumed(opened, last);
@@ -99,11 +99,11 @@ impl Disk {
     fn checkpoint(&mut self, books: &Books) -> (Writer, Vec<u8>) {
         let mut bytes = Vec::new();
         let mut writer = self.begin(&mut bytes);
-        writer.checkpoint(books, &mut bytes).expect("the simulator's books are short");
+        writer.checkpoint(books, &mut bytes).expect("the simulator's checkpoints are small");
         (writer, bytes)
     }
 
-    /// The process is gone, now and then while it wrote a new file: nobody appends any more.
+    /// Closes the journal of a dead process, sometimes leaving a partly written new file.
     pub fn close(&mut self, dice: &mut Dice) {
         let Some(Current { session, books, .. }) = self.current.take() else { return };
         if dice.chance(1, 4) {
@@ -115,8 +115,8 @@ impl Disk {
         }
     }
 
-    /// Power is lost: of each file a part of what was not flushed is kept, and not always as it was written. Says how much
-    /// of each session's journal is whole.
+    /// Simulates a power failure: each file keeps part of its unflushed data, possibly corrupted. Returns the intact
+    /// length of each session's journal.
     pub fn lose_power(&mut self, dice: &mut Dice) -> BTreeMap<SessionId, usize> {
         let mut kept = BTreeMap::new();
         for (session, files) in &mut self.files {
@@ -130,12 +130,12 @@ impl Disk {
         kept
     }
 
-    /// What an earlier session's journal says, if there is one: the newest file that was begun.
+    /// Replays the newest readable journal file of an earlier session.
     pub fn read(&self, session: SessionId, boot: BootId) -> Option<Replayed> {
         self.files.get(&session)?.iter().rev().find_map(|file| replay(&file.bytes, boot).ok())
     }
 
-    /// The session is closed: nobody will ask for its journal.
+    /// Deletes the journal of a closed session.
     pub fn remove(&mut self, session: SessionId) {
         self.files.remove(&session);
     }
@@ -146,7 +146,7 @@ impl File {
         Self { bytes, flushed: 0, spoilt_at: usize::MAX, base }
     }
 
-    /// How much of it is as it was written.
+    /// Loses or corrupts unflushed data. Returns the intact length.
     fn lose_power(&mut self, dice: &mut Dice) -> usize {
         let unflushed = self.bytes.len() - self.flushed;
         let mut whole = self.flushed + dice.index(unflushed + 1);

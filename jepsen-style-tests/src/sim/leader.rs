@@ -1,4 +1,4 @@
-//! The leader's part: what nodes say is gathered, proposed, committed and answered; leaders come and go.
+//! The leader: collects batches, proposes and commits them, and sends the responses. Also simulates leader changes.
 
 use tollgate_ratelimit::ledger::command::Command;
 use tollgate_ratelimit::ledger::outcome::{Applied, Outcome};
@@ -9,7 +9,7 @@ use super::world::{Event, Saying, Telling, World};
 use crate::properties::{self, Violated};
 
 impl World {
-    /// A message reaches the leader.
+    /// Handles a message from a node.
     pub(super) fn hear(&mut self, asker: Asker, saying: Saying) {
         if !self.cluster.has_leader || self.nodes[asker.0].cut_off_until > self.now_ms {
             return;
@@ -30,7 +30,7 @@ impl World {
         }
     }
 
-    /// Everything that came goes into one command.
+    /// Proposes all received batches as one command.
     pub(super) fn propose_inbox(&mut self) {
         if self.cluster.inbox.is_empty() {
             return;
@@ -39,14 +39,14 @@ impl World {
         self.propose(Command::Batches(batches), askers);
     }
 
-    /// Proposes a command.
+    /// Proposes a command and schedules its commit.
     pub(super) fn propose(&mut self, command: Command, askers: Vec<Asker>) {
         let takes_ms = 1 + self.dice.delay_ms(self.plan.shape.commit_ms);
         let (number, at_ms) = self.cluster.propose(command, askers, Time { now_ms: self.now_ms, takes_ms });
         self.queue.push(at_ms, Event::Commit(number));
     }
 
-    /// A proposal is committed, applied and answered.
+    /// Commits and applies a proposal, and sends the responses.
     pub(super) fn commit(&mut self, number: u64) -> Result<(), Violated> {
         let Some(Proposal { command, stamp, askers, .. }) = self.cluster.committed(number) else {
             return Ok(());
@@ -82,7 +82,7 @@ impl World {
         Ok(())
     }
 
-    /// Every member applies it; the promises are looked at.
+    /// Applies a command to the replicas and checks the properties.
     pub(super) fn apply(&mut self, command: Command, stamp: Timestamp) -> Result<Applied, Violated> {
         let before = properties::Before::new(&self.cluster.ledger, &command);
         let applied = self.cluster.ledger.apply(&command, stamp);
@@ -93,11 +93,11 @@ impl World {
         Ok(applied)
     }
 
-    /// The leader is gone. What the next one finds in its log is committed; nobody is answered.
+    /// Removes the leader. The proposals that survive in the next leader's log are committed without responses.
     pub(super) fn depose(&mut self, gap_ms: u64, skew_ms: i64) -> Result<(), Violated> {
         let found = self.cluster.depose(&mut self.dice);
         self.figures.leaders += 1;
-        self.note(|| format!("no leader for {gap_ms} ms; the next one finds {} proposals", found.len()));
+        self.note(|| format!("no leader for {gap_ms} ms; {} proposals survive", found.len()));
         for proposal in found {
             self.apply(proposal.command, proposal.stamp)?;
         }

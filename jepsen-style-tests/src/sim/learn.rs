@@ -1,4 +1,5 @@
-//! What the truth learns from what was applied: which lease is of which bucket, which limits hold, who may speak.
+//! Updates the ground truth from applied commands: each lease's bucket, the limits in force, and the forgotten
+//! sessions.
 
 use tollgate_ratelimit::RowKey;
 use tollgate_ratelimit::budget::{BucketName, Budget, BudgetId};
@@ -94,7 +95,7 @@ impl World {
         self.truth.limits.entry(id).or_default().push((now, budget.limit, burst));
     }
 
-    /// What a node may know of the budgets, in the plan's order.
+    /// The current terms of each budget, in the plan's order.
     pub(super) fn terms(&self) -> Vec<Option<(BudgetId, Terms)>> {
         let known = self.plan.shape.budgets.iter().map(|planned| {
             let (id, budget) = self.cluster.ledger.budget(&planned.name)?;
@@ -105,7 +106,7 @@ impl World {
         known.collect()
     }
 
-    /// The bucket of a user, of the plan's budget of that number.
+    /// The bucket that `user` pays from in the plan's budget `number`.
     pub(super) fn bucket(&self, number: usize, id: BudgetId, user: u64) -> BucketName {
         BucketName { budget: id, key: super::shape::Shape::key(&self.plan.shape.budgets[number], user) }
     }

@@ -1,4 +1,4 @@
-//! A process's life: it starts, gets a session, settles what earlier runs left, and dies in one way or another.
+//! The lifecycle of a process: it starts, opens a session, settles earlier sessions, and eventually leaves or dies.
 
 use std::collections::VecDeque;
 
@@ -11,20 +11,20 @@ use super::node::{Life, Recovery, Serving};
 use super::plan::Down;
 use super::world::{Event, Saying, World};
 
-/// What nobody answered is said again after this long.
+/// The interval at which unanswered messages are resent.
 pub(super) const AGAIN_MS: u64 = 400;
 
-/// How a process ends.
+/// How a process dies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Death {
-    /// It is killed: files stay.
+    /// The process is killed, and its files survive.
     Killed,
-    /// Its machine loses power: what was not flushed goes.
+    /// The machine loses power, and unflushed data may be lost.
     PowerLost,
 }
 
 impl World {
-    /// A process starts, and asks for a session.
+    /// Starts a process, which requests a session.
     pub(super) fn start(&mut self, node: usize) {
         if matches!(self.nodes[node].life, Life::Down) {
             self.nodes[node].life = Life::Opening;
@@ -38,7 +38,7 @@ impl World {
         self.send(node, || Event::Said(asker, Saying::Open(incarnation)));
     }
 
-    /// The session is there.
+    /// Handles the response to `OpenSession`.
     pub(super) fn opened(&mut self, node: usize, outcome: Outcome) {
         let Outcome::SessionOpened { session, earlier } = outcome else {
             self.open_refused(node, &outcome);
@@ -49,7 +49,7 @@ impl World {
         match &one.life {
             Life::Opening => {
                 let opened = one.as_opened(session);
-                one.disk.flush(); // What earlier runs left is kept before anybody is told of it.
+                one.disk.flush(); // Earlier journals must be durable before they are reported.
                 one.disk.open(opened);
                 let wallet = Wallet::new(session, Settings::default());
                 one.life = Life::Serving(Serving { session, wallet, leaving: false, lost: None });
@@ -62,7 +62,7 @@ impl World {
                 self.resume(node, session, last);
                 self.plan_recoveries(node, &earlier);
             }
-            // Asked again, because an answer was another one's.
+            // The node repeated the request because a recovery batch got an unexpected response.
             Life::Serving(serving) if serving.session == session && one.recoveries.is_empty() => {
                 self.plan_recoveries(node, &earlier);
             }
@@ -70,7 +70,7 @@ impl World {
         }
     }
 
-    /// A run whose session was closed before it heard of it is forgotten: its node goes on as another run.
+    /// If the session was closed before the process learned of it, retries with a new incarnation.
     fn open_refused(&mut self, node: usize, outcome: &Outcome) {
         let is_old = matches!(outcome, Outcome::Rejected(Rejected::OldIncarnation { .. }));
         let one = &mut self.nodes[node];
@@ -84,7 +84,7 @@ impl World {
         }
     }
 
-    /// The ledger has closed the session: the process goes on as another one, or another process does.
+    /// Handles a session that the ledger has closed. The process either opens a new session or is killed and restarted.
     pub(super) fn lose_session(&mut self, node: usize) {
         let one = &mut self.nodes[node];
         let Life::Serving(serving) = &mut one.life else { return };
@@ -119,7 +119,7 @@ impl World {
         serving.wallet.resume(session, now);
         self.truth.go_on_as(old, session);
         self.figures.resumed += 1;
-        self.note(|| format!("node {node} goes on as session {}", session.0));
+        self.note(|| format!("node {node} resumes as session {}", session.0));
     }
 
     fn plan_recoveries(&mut self, node: usize, earlier: &[Unfinished]) {
@@ -130,13 +130,13 @@ impl World {
             if replayed.as_ref().is_none_or(|replayed| !replayed.complete) {
                 self.truth.lost.insert(unfinished.session);
             }
-            let (batches, ending) = settle_old(unfinished, replayed.as_ref()).expect("its own journal");
+            let (batches, ending) = settle_old(unfinished, replayed.as_ref()).expect("the journal is this session's");
             recoveries.push_back(Recovery { session: ending.session, batches: batches.into(), again_at: 0 });
         }
         self.nodes[node].recoveries = recoveries;
     }
 
-    /// Says the next thing that an earlier session has to say.
+    /// Sends the next message that settles an earlier session.
     pub(super) fn recover(&mut self, node: usize) {
         let now_ms = self.now_ms;
         let asker = (node, self.nodes[node].run);
@@ -152,7 +152,7 @@ impl World {
         self.send(node, || Event::Said(asker, saying.clone()));
     }
 
-    /// A session is closed.
+    /// Handles the response to `CloseSession`.
     pub(super) fn closed(&mut self, node: usize, session: SessionId) {
         let one = &mut self.nodes[node];
         if one.recoveries.front().is_some_and(|recovery| recovery.session == session) {
@@ -170,7 +170,7 @@ impl World {
         }
     }
 
-    /// All was given back: the session may be closed.
+    /// Starts closing the session once a draining node has returned all its leases.
     pub(super) fn leave_if_drained(&mut self, node: usize) {
         let one = &mut self.nodes[node];
         let Some(serving) = one.serving() else { return };
@@ -187,7 +187,7 @@ impl World {
         }
     }
 
-    /// A process dies with everything in its memory.
+    /// Kills a process, which loses everything in its memory.
     pub(super) fn die(&mut self, node: usize, how: Death, down: Down) {
         if !matches!(self.nodes[node].life, Life::Down) {
             self.figures.deaths += 1;

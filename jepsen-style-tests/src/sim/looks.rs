@@ -1,5 +1,5 @@
-//! A node looks after its wallet: time passes, batches leave, answers come. What the journal must say is said here, in the
-//! order in which it must be said.
+//! Drives a node's wallet: advances its time, sends batches and handles responses. The journal records for these steps
+//! are written here, in the required order.
 
 use std::borrow::Cow;
 
@@ -13,7 +13,7 @@ use super::node::Life;
 use super::world::{Event, Saying, Telling, World};
 
 impl World {
-    /// The regular look.
+    /// Performs a node's periodic work.
     pub(super) fn beat(&mut self, node: usize) {
         match &self.nodes[node].life {
             Life::Down => {}
@@ -50,7 +50,7 @@ impl World {
         }
     }
 
-    /// Time passes for the wallet, and it may have something to say.
+    /// Advances the wallet's time and sends its batch, if it has one.
     pub(super) fn look(&mut self, node: usize) {
         let now = self.nodes[node].clock(self.now_ms);
         let Some(serving) = self.nodes[node].serving() else { return };
@@ -71,18 +71,18 @@ impl World {
         self.send(node, || Event::Said(asker, Saying::Batch(batch.clone())));
     }
 
-    /// Looks again soon, if that spares somebody a wait.
+    /// Schedules an early poll if the wallet has urgent work.
     pub(super) fn look_soon(&mut self, node: usize) {
         let one = &mut self.nodes[node];
         let urgent = one.serving().is_some_and(|serving| serving.wallet.is_urgent());
-        // While a batch is away nothing can be said.
+        // Only one batch can be in flight.
         if urgent && one.flight.is_none() && !one.looks_soon {
             one.looks_soon = true;
             self.queue.push(self.now_ms + 1, Event::Look((node, one.run)));
         }
     }
 
-    /// A node is told something.
+    /// Handles a message from the leader.
     pub(super) fn tell(&mut self, node: usize, telling: Telling) {
         if self.nodes[node].cut_off_until > self.now_ms {
             return;
@@ -123,7 +123,7 @@ impl World {
         }
     }
 
-    /// The journal notes what an answer says before anybody spends of it.
+    /// Writes a response to the journal before its leases can be spent.
     fn note_answer(&mut self, node: usize, answer: &Answer) {
         let one = &mut self.nodes[node];
         let ours = |batch: &tollgate_ratelimit::ledger::command::Batch| batch.sequence == answer.sequence;
@@ -146,10 +146,10 @@ impl World {
         one.disk.append(&Record::Reported { sequence: answer.sequence });
     }
 
-    /// An answer to what was said for an earlier session. Whether it was one.
+    /// Handles a response for an earlier session that is being recovered. Returns false for any other response.
     fn recovered(&mut self, node: usize, answer: &Answer) -> bool {
         let one = &mut self.nodes[node];
-        let Some(recovery) = one.recoveries.front_mut().filter(|one| one.session == answer.session) else {
+        let Some(recovery) = one.recoveries.front_mut().filter(|first| first.session == answer.session) else {
             return false;
         };
         let Some(batch) = recovery.batches.front().filter(|batch| batch.sequence == answer.sequence) else {

@@ -1,11 +1,11 @@
-//! Makes a failing plan shorter: leaves out ever smaller parts of it for as long as what is left still fails.
+//! Shrinks a failing plan by removing ever smaller chunks of actions for as long as the plan still fails.
 
 use tollgate_ratelimit::fault::Fault;
 
 use super::plan::{Action, Plan};
 use super::{Tracing, run};
 
-/// A plan that still breaks the same promise, after at most `tries` runs.
+/// Returns a shorter plan that violates the same property, using at most `max_runs` runs.
 pub fn minimise(plan: &Plan, planted: Option<Fault>, tries: usize) -> Plan {
     let Some(violated) = run(plan, planted, Tracing::Off).violated else { return plan.clone() };
     let mut shortest = plan.clone();

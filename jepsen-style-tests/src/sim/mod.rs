@@ -1,11 +1,11 @@
-//! The whole quota core in one thread, from one seed: real wallets, journals and ledger, behind a network, machines and a
-//! Raft that fail as often as the seed has it.
+//! A deterministic, single-threaded simulation of the quota core. Real wallets, journals and ledger run on a simulated
+//! network, machines and Raft, with faults drawn from a seed.
 //!
 //! ```text
 //!  Plan ─▶ World ─▶ step … step ─▶ heal ─▶ step … ─▶ settled?
 //!            │ after each step: properties          │ at the end: properties
 //!            ▼                                      ▼
-//!          Violated ─────────────▶ minimise ─▶ the shortest plan that still fails
+//!          Violation ────────────▶ minimise ─▶ the shortest plan that still fails
 //! ```
 
 pub mod answers;
@@ -39,34 +39,34 @@ use self::plan::Plan;
 use self::world::{Figures, World};
 use crate::properties::{self, Violated};
 
-/// After all is healed, everything must have been settled within this many milliseconds…
+/// After the faults end, everything must be settled within this time.
 const MOST_HEALING_MS: u64 = 400_000;
-/// …of which the first are for running requests to end.
+/// The first part of that time, in which in-flight requests end before the nodes drain.
 const QUIET_MS: u64 = 45_000;
 
-/// How a run went.
+/// The result of one run.
 #[derive(Debug)]
 pub struct Report {
-    /// Things that happened.
+    /// The number of events.
     pub events: u64,
-    /// What did not hold.
+    /// The first violation, if any.
     pub violated: Option<Violated>,
-    /// What became of requests.
+    /// Event counts.
     pub figures: Figures,
-    /// What happened, if it was asked for.
+    /// The trace, if tracing was on.
     pub trace: Vec<String>,
 }
 
-/// Whether a run writes down what happens.
+/// Whether a run records a trace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tracing {
-    /// It does.
+    /// Record a trace.
     On,
-    /// It does not.
+    /// Do not record a trace.
     Off,
 }
 
-/// Runs a plan to its end, or to the first promise that does not hold. A panic is a violation as well.
+/// Runs a plan to completion or to the first violation. A panic counts as a violation.
 pub fn run(plan: &Plan, planted: Option<Fault>, tracing: Tracing) -> Report {
     crate::planted::plant(None);
     let mut world = World::new(plan);

@@ -1,4 +1,5 @@
-//! One node: a real wallet and a real journal, in a process that may die at any time, on a machine with a clock of its own.
+//! A simulated node: a real wallet and a real journal, in a process that may die at any time, on a machine with its own
+//! clock.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -14,92 +15,92 @@ use super::ends::Ending;
 use super::journal::Disk;
 use super::requests::{Running, Waiting};
 
-/// See the file's purpose.
+/// The state of a node's machine and process.
 #[derive(Debug)]
 pub struct Node {
-    /// As the ledger knows it.
+    /// The node's id in the ledger.
     pub id: NodeId,
-    /// The run of its process: messages and timers of an earlier one reach nobody.
+    /// The run number of the process. Messages and timers for earlier runs are dropped.
     pub run: u64,
-    /// The run as the ledger is told: a process that loses its session goes on as another one.
+    /// The incarnation reported to the ledger. It also increases when a process loses its session and opens a new one.
     pub incarnation: u64,
-    /// What it is doing.
+    /// The state of the process.
     pub life: Life,
-    /// Which start of its machine.
+    /// The number of times the machine has booted.
     pub boots: u64,
-    /// Parts of a million by which its clock is fast.
+    /// The clock's drift in parts per million. Positive means fast.
     fast: i64,
-    /// What its clock showed at the beginning.
+    /// The clock's value at the start of the simulation.
     clock_base: u64,
-    /// Nothing happens here before.
+    /// The node is suspended until this time.
     pub sleeps_until: u64,
-    /// Nobody can be reached before.
+    /// The node is unreachable until this time.
     pub cut_off_until: u64,
-    /// Its files.
+    /// The journal files.
     pub disk: Disk,
-    /// What it knows of budgets, by their place in the plan.
+    /// The node's view of each budget, in the plan's order.
     pub terms: Vec<Option<(tollgate_ratelimit::budget::BudgetId, Terms)>>,
-    /// Requests that went to a provider.
+    /// In-flight requests.
     pub running: BTreeMap<u64, Running>,
-    /// Requests that ended and are in no row yet.
+    /// Requests that have ended but are not in a row yet.
     pub ending: BTreeMap<u64, Ending>,
     /// Requests that wait for a lease.
     pub waiting: BTreeMap<Ticket, Waiting>,
-    /// Answers that wait for more of one.
+    /// Streams that wait for a reservation extension.
     pub growing: BTreeMap<Ticket, u64>,
-    /// What answers are like.
+    /// Statistics of earlier responses.
     pub typical: Typical,
-    /// The batch without an answer.
+    /// The batch that awaits a response.
     pub flight: Option<Batch>,
-    /// How often that was sent.
+    /// The number of times that batch was sent.
     pub copies: u64,
-    /// The last batch that the journal knows.
+    /// The sequence number of the last batch in the journal.
     pub sent: u64,
-    /// Whether a look at the wallet is planned before the next beat.
+    /// Whether an early poll is scheduled.
     pub looks_soon: bool,
-    /// What earlier sessions have still to say.
+    /// Earlier sessions that are not settled yet.
     pub recoveries: VecDeque<Recovery>,
 }
 
-/// What a node is doing.
+/// The state of a node's process.
 #[derive(Debug)]
 pub enum Life {
-    /// Nothing: no process. It comes back only when all is healed, or never.
+    /// No process is running.
     Down,
-    /// Waits for a session.
+    /// Waiting for a session.
     Opening,
-    /// Serves.
+    /// Serving requests.
     Serving(Serving),
-    /// Gave everything back and waits for its session to be closed.
+    /// All leases are returned, and the process waits for its session to close.
     Closing(SessionId),
 }
 
-/// A process that serves.
+/// The state of a process that serves requests.
 #[derive(Debug)]
 pub struct Serving {
-    /// Its session.
+    /// The current session.
     pub session: SessionId,
-    /// Its wallet.
+    /// The process's wallet.
     pub wallet: Arc<Wallet>,
-    /// Whether it gives everything back.
+    /// Whether the process is draining.
     pub leaving: bool,
-    /// The ledger has closed its session; what became of the last batch.
+    /// Set if the ledger has closed the session. Holds the outcome of the last batch.
     pub lost: Option<LastBatch>,
 }
 
-/// An earlier session that is settled from its journal.
+/// An earlier session that is being settled from its journal.
 #[derive(Debug)]
 pub struct Recovery {
-    /// The session.
+    /// The earlier session.
     pub session: SessionId,
-    /// What is still to be said, in order. Then it is closed.
+    /// The batches left to send, in order. The session is closed after the last one.
     pub batches: VecDeque<Batch>,
-    /// Not said again before.
+    /// The earliest time for a retry.
     pub again_at: u64,
 }
 
 impl Node {
-    /// A node that never ran.
+    /// Creates a node that has never run.
     pub fn new(number: u64, fast: i64) -> Self {
         Self {
             id: NodeId(number),
@@ -126,16 +127,16 @@ impl Node {
         }
     }
 
-    /// What its clock shows.
+    /// The node's local time at simulated time `now_ms`.
     ///
     /// # Panics
-    /// In a run that lasts longer than the universe has.
+    /// If `now_ms` exceeds `i64::MAX`.
     pub fn clock(&self, now_ms: u64) -> NodeTime {
         let off = i64::try_from(now_ms).expect("runs are short") * self.fast / 1_000_000;
         NodeTime(self.clock_base + now_ms.saturating_add_signed(off))
     }
 
-    /// Which start of its machine this is.
+    /// The id of the machine's current boot.
     pub fn boot(&self) -> BootId {
         let mut id = [0; 16];
         id[..8].copy_from_slice(&self.boots.to_le_bytes());
@@ -143,12 +144,12 @@ impl Node {
         BootId(id)
     }
 
-    /// What the journal of a session begins with.
+    /// The first record of a session's journal.
     pub fn as_opened(&self, session: SessionId) -> Opened {
         Opened { session, incarnation: self.incarnation, node: self.id, boot: self.boot() }
     }
 
-    /// Its wallet, if it serves.
+    /// The serving state, if the process is serving.
     pub fn serving(&self) -> Option<&Serving> {
         match &self.life {
             Life::Serving(serving) => Some(serving),
@@ -156,7 +157,7 @@ impl Node {
         }
     }
 
-    /// The process is gone, and what it had in memory.
+    /// Stops the process and clears its memory.
     pub fn forget_all(&mut self, dice: &mut Dice) {
         self.life = Life::Down;
         self.waiting.clear();

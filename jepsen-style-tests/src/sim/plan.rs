@@ -1,141 +1,142 @@
-//! What a run will try, worked out before it begins: a list of actions from which a failing run can leave things out and try
-//! again.
+//! The plan of a run: a list of actions that is generated in advance, so that a failing run can be minimised by
+//! removing some.
 
 use super::dice::Dice;
 use super::shape::{Load, Shape};
 
-/// A run to be.
+/// Everything that determines a run.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// What all of it is made from.
+    /// The seed from which the plan was generated.
     pub seed: u64,
-    /// After so many events everything is healed and counted.
+    /// The number of events after which the faults end.
     pub events: u64,
-    /// What does not change while it runs.
+    /// The parameters that are constant during the run.
     pub shape: Shape,
-    /// What happens from outside, in order.
+    /// The external actions, sorted by time.
     pub actions: Vec<Action>,
 }
 
-/// Something that is done to the cluster.
+/// An external action at a point in time.
 #[derive(Clone, Debug)]
 pub struct Action {
-    /// When.
+    /// The simulated time of the action.
     pub at_ms: u64,
-    /// What.
+    /// The action to execute.
     pub what: What,
 }
 
-/// Something that is done.
+/// A client request, fault or operator command. A `usize` is the index of a node or budget; durations are in
+/// milliseconds.
 #[derive(Clone, Debug)]
 pub enum What {
     /// A client sends a request to a node.
     Request(Request),
-    /// A process is killed: memory gone, files as they are.
+    /// A process is killed. Its files survive.
     Kill(usize, Down),
-    /// A machine loses power: what was not flushed is gone.
+    /// A machine loses power, and with it unflushed data.
     PowerLoss(usize, Down),
-    /// A machine sleeps, or a process hangs: nothing happens there for so long, and its clock goes on.
+    /// A node is suspended for the given time. Its clock keeps running.
     Suspend(usize, u64),
-    /// A node can't reach anybody for so long.
+    /// A node is unreachable for the given time.
     CutOff(usize, u64),
-    /// A node leaves in order, and comes back.
+    /// A node leaves gracefully and later returns.
     Drain(usize),
-    /// The operator says that a node never comes back.
+    /// The operator forgets a node, if it is down or unreachable.
     Forget(usize),
-    /// The operator says so of a node that only can't reach anybody for so long.
+    /// The operator forgets a node that is alive but unreachable for the given time.
     GiveUp(usize, u64),
-    /// The leader is gone: this long without one, and the next one's clock is off by so much.
+    /// The leader fails. The fields are the time without a leader and the next leader's clock offset.
     NewLeader(u64, i64),
-    /// Budget number so and so has another limit, in percent of its first one.
+    /// A budget's limit changes to a percentage of its initial limit.
     SetLimit(usize, u64),
-    /// The budget is deleted, and another one of the same name is made so long after.
+    /// A budget is deleted, and one with the same name is created after the given time.
     Remake(usize, u64),
-    /// The budget is missing in what is wanted, and there again so long after.
+    /// A budget is missing from the configuration for the given time.
     Miss(usize, u64),
-    /// A credit, or a debit, to the bucket that a user pays from, in percent of the limit.
+    /// A credit or debit to a user's bucket: the budget, the user, and a percentage of the limit.
     Credit(usize, u64, i64),
-    /// The same to the bucket of the window before, if that is open still.
+    /// Like `Credit`, for the previous window if that is still open.
     LateCredit(usize, u64, i64),
-    /// A user's row is corrected by so many tokens.
+    /// A user's row is corrected by the given number of tokens.
     Correct(u64, i64),
-    /// The operator's last entry is entered again, and says something else.
+    /// The last adjustment is resubmitted with the same id and different amounts.
     Repeat,
-    /// The second member starts again from a snapshot.
+    /// The follower is restored from a snapshot.
     Restore,
 }
 
-/// How long something stays down.
+/// How long a node stays down.
 #[derive(Clone, Copy, Debug)]
 pub enum Down {
-    /// For so many milliseconds.
+    /// For this many milliseconds.
     For(u64),
-    /// For ever, unless the operator starts it again at the end.
+    /// Until all faults end.
     UntilHealed,
 }
 
-/// A request and its fate.
+/// A planned client request.
 #[derive(Clone, Debug)]
 pub struct Request {
     /// The node that it is sent to.
     pub node: usize,
-    /// Who sends it.
+    /// The user who sends it.
     pub user: u64,
-    /// The most tokens that it may cost.
+    /// Its maximum cost in tokens.
     pub bound: u64,
-    /// What it will cost.
+    /// Its actual cost in tokens.
     pub actual: u64,
-    /// How long it runs.
+    /// Its duration.
     pub runs_ms: u64,
-    /// How long it waits for a lease.
+    /// The maximum time that it waits for a lease.
     pub patience_ms: u64,
-    /// What becomes of it.
+    /// How it reserves and ends.
     pub fate: Fate,
 }
 
-/// What becomes of a request.
+/// How a request reserves and ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fate {
-    /// It holds all that it may cost and settles.
+    /// Reserves its maximum cost and settles.
     Settles,
-    /// It holds half of it first, and asks for more on its way.
+    /// Reserves half of its maximum cost, and later requests the rest.
     Extends,
-    /// It never reaches a provider, or its client is gone before: nothing is spent.
+    /// Never reaches a provider, for example because the client disconnects. Nothing is spent.
     Vanishes,
-    /// It costs so much more than was held: a provider that did not keep to the cap.
+    /// Costs this much more than it reserved, because the provider ignores the output limit.
     Passes(u64),
-    /// Nobody knows how long its answer gets: it comes in pieces, and its hold grows with it.
+    /// Streams a response of unknown length, and extends its reservation as it goes.
     Grows(Writer),
 }
 
-/// How a provider writes an answer that comes in pieces.
+/// How a provider streams a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Writer {
-    /// Tokens in a piece.
+    /// Tokens per chunk.
     pub piece: u64,
-    /// A piece comes so often.
+    /// The interval between chunks.
     pub every_ms: u64,
-    /// What it was told of the answer's length.
+    /// The output limit that the provider was sent.
     pub told: Told,
 }
 
-/// What a provider was told of an answer's length.
+/// The output limit that a provider was sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Told {
-    /// Nothing.
+    /// No limit was sent.
     Nothing,
-    /// The most that it may have, which it does not keep to.
+    /// A limit was sent, but the provider ignores it.
     InVain,
 }
 
-/// How a budget is gone for a time.
+/// The constructor of an action that temporarily removes a budget.
 type Gone = fn(usize, u64) -> What;
 
-/// Credits and debits, in percent of a limit.
+/// Credits and debits, as percentages of a limit.
 const PERCENTS: [i64; 5] = [-40, -10, 10, 50, 100];
 
 impl Plan {
-    /// The plan of a seed.
+    /// Generates the plan for a seed.
     pub fn new(seed: u64, events: u64) -> Self {
         let mut dice = Dice::new(seed, 1);
         let mut shape = Shape::new(&mut dice, events);
@@ -173,7 +174,7 @@ fn request(dice: &mut Dice, shape: &Shape, load: &Load) -> Action {
     Action { at_ms, what: What::Request(request) }
 }
 
-/// In half of all plans, half of the answers come in pieces.
+/// In half of all plans, turns half of the ordinary requests into streams.
 fn grow_some(dice: &mut Dice, actions: &mut [Action]) {
     if dice.chance(1, 2) {
         return;

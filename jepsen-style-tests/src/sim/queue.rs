@@ -1,8 +1,8 @@
-//! What will happen, ordered by time and then by number: two things of one moment happen as they were planned.
+//! The event queue, ordered by time. Events with the same time run in insertion order.
 
 use std::collections::BTreeMap;
 
-/// The queue.
+/// Pending events, keyed by time and insertion number.
 #[derive(Debug)]
 pub struct Queue<T> {
     waiting: BTreeMap<(u64, u64), T>,
@@ -16,18 +16,18 @@ impl<T> Default for Queue<T> {
 }
 
 impl<T> Queue<T> {
-    /// Plans `what`.
+    /// Schedules `event` at `at_ms`.
     pub fn push(&mut self, at_ms: u64, what: T) {
         self.waiting.insert((at_ms, self.next), what);
         self.next += 1;
     }
 
-    /// How much was planned so far.
+    /// The number of events scheduled so far.
     pub const fn pushed(&self) -> u64 {
         self.next
     }
 
-    /// What comes next, and when.
+    /// Removes the next event and returns it with its time.
     pub fn pop(&mut self) -> Option<(u64, T)> {
         self.waiting.pop_first().map(|((at_ms, _), what)| (at_ms, what))
     }

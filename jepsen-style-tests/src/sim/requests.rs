@@ -1,4 +1,5 @@
-//! One request at a node: it reserves, may wait, may ask for more. The provider behind it is the truth.
+//! Admits a request at a node: it reserves, may wait for a lease, and may extend its reservation. Requests that reach
+//! the provider are recorded in the ground truth.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -19,26 +20,26 @@ use super::world::{Event, World};
 pub struct Waiting {
     request: Request,
     parts: Vec<(Arc<Allotment>, Unit)>,
-    /// The tokens that it wants to hold.
+    /// The number of tokens to reserve initially.
     first: u64,
 }
 
-/// A request that went to a provider.
+/// An in-flight request.
 #[derive(Debug)]
 pub struct Running {
     pub(super) hold: Hold,
     pub(super) parts: Vec<(Arc<Allotment>, Unit)>,
     pub(super) request: Request,
-    /// The most tokens that it may cost by what is held.
+    /// The number of tokens that the reservation covers.
     pub(super) held: u64,
-    /// Its place in the truth's list.
+    /// The request's index in `GroundTruth::requests`.
     pub(super) sent: usize,
-    /// What it gets, if that comes in pieces.
+    /// The response, if it is streamed.
     pub(super) answer: Option<Answer>,
 }
 
 impl World {
-    /// A client sends a request.
+    /// Handles a new client request.
     pub(super) fn request(&mut self, request: Request) {
         let node = request.node;
         let now = self.nodes[node].clock(self.now_ms);
@@ -75,14 +76,14 @@ impl World {
         let allotments = known.map(|(number, (id, terms))| {
             let name = self.bucket(number, *id, user);
             (
-                wallet.allotment(&name, terms).expect("a wallet holds more than a run's users"),
+                wallet.allotment(&name, terms).expect("a run has fewer users than a wallet's capacity"),
                 terms.unit.clone(),
             )
         });
         allotments.collect()
     }
 
-    /// It is known whether the request may go.
+    /// Completes admission: counts the refusal, or journals the reservation and sends the request.
     pub(super) fn decided(&mut self, node: usize, waiting: Waiting, result: Result<Hold, Refused>) {
         let Waiting { request, parts, first: bound } = waiting;
         let hold = match result {
@@ -142,7 +143,7 @@ impl World {
         self.nodes[node].running.insert(number, Running { hold, parts, request, held: bound, sent, answer });
     }
 
-    /// What a request holds before anything of its answer came.
+    /// The number of tokens that a request reserves before its response starts.
     fn first_tokens(&self, node: usize, request: &Request) -> u64 {
         match request.fate {
             Fate::Grows(writer) if writer.told == Told::Nothing => {
@@ -153,7 +154,7 @@ impl World {
         }
     }
 
-    /// A request asks for the rest of its bound. Without it, it ends when what it holds is used up.
+    /// Reserves the rest of a request's maximum cost. If that fails, the request ends when its reservation is used up.
     pub(super) fn extend(&mut self, node: usize, number: u64) {
         let now = self.nodes[node].clock(self.now_ms);
         let one = &mut self.nodes[node];
@@ -168,7 +169,7 @@ impl World {
         self.note_more(node, number, &before, to);
     }
 
-    /// The journal notes what came to a hold, which is for `to` tokens now.
+    /// Journals the extension of a reservation to `to` tokens.
     pub(super) fn note_more(&mut self, node: usize, number: u64, before: &[HeldPart], to: u64) {
         let one = &mut self.nodes[node];
         let Some(running) = one.running.get_mut(&number) else { return };
@@ -187,7 +188,7 @@ impl World {
 }
 
 impl Running {
-    /// What each part lacks of `to` tokens.
+    /// The additional amount that each part needs to cover `to` tokens.
     pub(super) fn more(&self, to: u64) -> Vec<Amount> {
         let held = self.held;
         self.parts.iter().map(|(_, unit)| amount(unit, to) - amount(unit, held)).collect()

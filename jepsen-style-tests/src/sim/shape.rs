@@ -1,5 +1,4 @@
-//! What does not change while a run lasts: how many nodes and users, which budgets, how bad the network is, who asks for
-//! what.
+//! The parameters that are constant during a run: node and user counts, budgets, network quality and the load pattern.
 
 use tollgate_ratelimit::budget::{Budget, Enforcement, Key, OnExhausted};
 use tollgate_ratelimit::cover::{Cover, Dimension};
@@ -10,53 +9,53 @@ use tollgate_ratelimit::window::{Fixed, Period, Rolling, Window, upcoming};
 use super::cost::{EXPRESSION, amount};
 use super::dice::Dice;
 
-/// So long into each run windows of calendars begin.
+/// The time from the start of a run to its calendar boundary.
 const LEAD_MS: u64 = 40_000;
-/// Moments at which they do, whose calendar it is, and what begins then.
+/// The calendar boundaries to test, including two daylight saving changes.
 #[rustfmt::skip]
 const EDGES: [(u64, &str, &[Period]); 5] = [
     (1_788_480_000_000, "UTC",              &[Period::Hour, Period::Day]),
     (1_798_761_600_000, "UTC",              &[Period::Day, Period::Month, Period::Year]),
     (1_801_440_000_000, "UTC",              &[Period::Day, Period::Week, Period::Month]),
     (1_788_667_200_000, "America/Santiago", &[Period::Hour, Period::Day]), // Clocks skip midnight.
-    (1_792_890_000_000, "Europe/Berlin",    &[Period::Hour]),              // They repeat an hour.
+    (1_792_890_000_000, "Europe/Berlin",    &[Period::Hour]),              // Clocks repeat an hour.
 ];
-/// When, whose calendar, and what begins.
+/// A calendar boundary: its time, its time zone, and the periods that start at it.
 type Edge = (u64, &'static str, &'static [Period]);
 
-/// Tokens of a request, on average.
+/// The mean number of tokens per request.
 const MEAN_TOKENS: u64 = 80;
 const TEAM_USERS: u64 = 5;
 
-/// See the file's purpose.
+/// The randomly drawn parameters of a run.
 #[derive(Clone, Debug)]
 pub struct Shape {
-    /// When it begins.
+    /// Cluster time at the start of the run.
     pub start: Timestamp,
-    /// How many nodes.
+    /// The number of nodes.
     pub nodes: usize,
-    /// How long clients ask.
+    /// The duration of the load.
     pub length_ms: u64,
-    /// The budgets, the outermost first.
+    /// The budgets, from the broadest to the narrowest.
     pub budgets: Vec<Budget>,
-    /// A message's way, on average.
+    /// The mean one-way message delay.
     pub delay_ms: u64,
-    /// So many of a thousand messages get lost.
+    /// Lost messages per thousand.
     pub lost: u64,
-    /// And so many come twice.
+    /// Duplicated messages per thousand.
     pub doubled: u64,
-    /// How often a node looks after its wallet.
+    /// The interval at which a node polls its wallet.
     pub beat_ms: u64,
-    /// How long a commit takes, on average.
+    /// The mean commit latency.
     pub commit_ms: u64,
-    /// Whether anything is lost for good: machines that lose power, nodes that are given up. Where nothing is, books must
-    /// agree to the last token.
+    /// Whether the run has faults that lose data: power failures and forgotten nodes. Without them, the ledger must
+    /// match the actual spend exactly.
     pub power_fails: bool,
-    /// Whether every provider keeps to the cap that it was told.
+    /// Whether every provider respects the output limit.
     pub bounds_are_kept: bool,
 }
 
-/// Who asks, and when.
+/// The distribution of requests over users and time.
 #[derive(Clone, Debug)]
 pub struct Load {
     users: u64,
@@ -67,17 +66,17 @@ pub struct Load {
 #[derive(Clone, Copy, Debug)]
 enum Pattern {
     Uniform,
-    /// The second user asks half as often as the first, the third a third as often.
+    /// The user of rank n sends about 1/n as many requests as the first.
     Zipf,
     OneHot,
 }
 
 impl Shape {
-    /// A shape. Its limits are made to fit later.
+    /// Draws the parameters. `fit_limits` sets the budgets' limits later.
     pub(super) fn new(dice: &mut Dice, events: u64) -> Self {
         let nodes = dice.between(2, 8);
         let beat_ms = dice.pick(&[50, 100, 200]);
-        // A third of all events are beats.
+        // Make periodic polls a third of all events.
         let length_ms = (events * beat_ms / (3 * nodes)).clamp(2_000, 400_000);
         let lossy = dice.chance(2, 3);
         let count = dice.between(1, 4);
@@ -85,7 +84,7 @@ impl Shape {
         let start = Timestamp(edge.0 - LEAD_MS);
         Self {
             start,
-            nodes: usize::try_from(nodes).expect("a few"),
+            nodes: usize::try_from(nodes).expect("at most 8"),
             length_ms,
             budgets: (0..count).map(|place| budget(dice, place, edge)).collect(),
             delay_ms: dice.pick(&[1, 5, 30]),
@@ -98,7 +97,7 @@ impl Shape {
         }
     }
 
-    /// Limits near what will be asked for: some are never reached, some always.
+    /// Sets each limit near its expected demand, so that some are exhausted and others are not.
     pub(super) fn fit_limits(&mut self, dice: &mut Dice, load: &Load, requests: u64) {
         let length_ms = self.length_ms;
         for budget in &mut self.budgets {
@@ -178,10 +177,10 @@ fn window(dice: &mut Dice, (at, zone, begin): Edge) -> Window {
         3..7 => fixed(Period::Minute, vec![]),
         7..12 => {
             let every = dice.pick(begin);
-            // Some calendars run out while the run lasts.
+            // Some calendars run out during the run.
             let known = dice.pick(&[2, 3, 12]);
             let boundaries = upcoming(every, zone, Timestamp(at - LEAD_MS), known);
-            fixed(every, boundaries.expect("zones that every database has"))
+            fixed(every, boundaries.expect("every time zone database has these zones"))
         }
         12..16 => Window::Rolling(Rolling { period_ms: dice.pick(&[1_000, 10_000, 60_000]), burst: 1 }),
         _ => Window::Lifetime,
@@ -197,11 +196,11 @@ impl Load {
         }
     }
 
-    /// Who asks.
+    /// Draws the user of a request.
     pub(super) fn user(&self, dice: &mut Dice) -> u64 {
         match self.pattern {
             Pattern::Uniform => dice.below(self.users),
-            // Between 2^n and 2^(n+1) there are as many requests for each n.
+            // Each range from 2^n to 2^(n+1) gets the same share of requests.
             Pattern::Zipf => {
                 let octaves = u64::from(u64::BITS - self.users.leading_zeros());
                 let low = 1 << dice.below(octaves);
@@ -217,7 +216,7 @@ impl Load {
         }
     }
 
-    /// When: at any time, or around the starts of windows.
+    /// Draws an arrival time: uniform, or in a burst around the start of a window.
     pub(super) fn moment(&self, dice: &mut Dice, length_ms: u64) -> u64 {
         let at_ms = dice.below(length_ms);
         if !self.bursts || dice.chance(1, 2) {

@@ -1,9 +1,9 @@
-//! What happened, in words: for whoever reads a failing run.
+//! Formats applied commands for the trace of a run.
 
 use tollgate_ratelimit::ledger::command::Command;
 use tollgate_ratelimit::ledger::outcome::Outcome;
 
-/// A command and what became of it, on few lines.
+/// Formats a command and its outcome, with one line per batch.
 pub(super) fn applied(command: &Command, outcome: &Outcome) -> String {
     match (command, outcome) {
         (Command::Batches(batches), Outcome::Answers(answers)) => {

@@ -1,5 +1,5 @@
-//! What really happened, noted outside of the system: what providers were asked to do, by the window of the lease that paid
-//! for it, and what became of each request. The promises compare the ledger with this.
+//! The ground truth, tracked outside the system under test: what providers actually spent, by the window of the lease
+//! that paid, and the outcome of each request. The properties compare the ledger with it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,39 +13,40 @@ use tollgate_ratelimit::{Row, RowKey};
 
 use super::plan::Writer;
 
-/// One bucket: its name, and the start of its window.
+/// Identifies a bucket by its name and the start of its window.
 pub type Bucket = (BucketName, Timestamp);
 
-/// What was spent of a bucket for real.
+/// The actual spend in a bucket.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Spent {
-    /// Out of leases.
+    /// Spent from leases.
     pub leased: Amount,
-    /// Out of what need not be leased.
+    /// Spent from the allowance that needs no lease.
     pub lent: Amount,
-    /// By answers that cost more than was held, where nothing more could be held.
+    /// Spent beyond the reservation when nothing more could be reserved.
     pub beyond: Amount,
-    /// What answers cost more than was held, in a process that died before its journal said so: nobody can tell the ledger,
-    /// unless it heard of the lease's totals before.
+    /// Spent beyond the reservation by a process that died before it journaled the settlement. The ledger has it only
+    /// if the lease's totals were reported first.
     pub unproven: Amount,
-    /// Held by requests that never ended, beyond what they did cost: the ledger counts it.
+    /// Reserved but not spent by requests that never ended. The ledger counts it.
     pub unknown: Amount,
-    /// Held by requests that ended, of which no end is noted: the ledger counts it, unless it heard of the lease's end before.
+    /// Reserved but not spent by requests whose end is not in the journal. The ledger counts it, unless the lease was
+    /// closed first.
     pub unnoted: Amount,
 }
 
 impl Spent {
-    /// What was spent for real, as far as it can be proven.
+    /// The actual spend that the journals can prove.
     pub const fn real(self) -> Amount {
         self.leased + self.lent + self.beyond
     }
 
-    /// What the ledger may have counted, and need not.
+    /// The amount that the ledger may or may not count.
     pub const fn unsure(self) -> Amount {
         self.unproven + self.unnoted
     }
 
-    /// Adds more.
+    /// Adds `other` field by field.
     pub fn add(&mut self, more: Self) {
         self.leased += more.leased;
         self.lent += more.lent;
@@ -56,144 +57,144 @@ impl Spent {
     }
 }
 
-/// Where a lease belongs.
+/// The bucket, window and holder of a lease.
 #[derive(Clone, Debug)]
 pub struct Home {
-    /// Its bucket.
+    /// The lease's bucket.
     pub bucket: BucketName,
-    /// Its window.
+    /// The lease's window.
     pub window: Span,
-    /// Its holder.
+    /// The session that holds the lease.
     pub session: SessionId,
 }
 
-/// What the ledger should say of a request.
+/// What the ledger should record for a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Known {
-    /// It is still running.
+    /// The request is still in flight.
     Open,
     /// Its cost, in tokens.
     Cost(u64),
-    /// That nothing is known of its end, and what it may have cost at most.
+    /// An unknown outcome, with the maximum cost in tokens.
     Unknown(u64),
-    /// Nothing.
+    /// No record.
     Nothing,
 }
 
-/// A request that went to a provider.
+/// A request that was sent to a provider.
 #[derive(Clone, Debug)]
 pub struct Sent {
     /// The session that sent it.
     pub session: SessionId,
-    /// Its row, with no day.
+    /// Its row key, with the hour set to 0.
     pub key: RowKey,
-    /// What the ledger should say.
+    /// What the ledger should record.
     pub known: Known,
-    /// The most that it may cost by what it reserved first.
+    /// The tokens of the initial reservation.
     pub bound: u64,
-    /// How much more it was let have each time, and where its journal says so.
+    /// The journal offset and the additional tokens of each extension.
     pub more: Vec<(usize, u64)>,
-    /// Where in the journal it was reserved.
+    /// The journal offset of the reservation.
     pub reserved_at: usize,
-    /// Whether what it did cost is spent in the wallet.
+    /// Whether its cost has been spent in the wallet.
     pub is_spent: bool,
-    /// And where the journal says so.
+    /// The journal offset of its settlement or release.
     pub ended_at: Option<usize>,
-    /// What was held and is not spent: what the ledger may count too much.
+    /// Reserved but not spent. The ledger may count this in addition.
     pub rest: Vec<(Where, Amount)>,
-    /// What was spent beyond what was held: what it may count too little, until the journal says so.
+    /// Spent beyond the reservation. The ledger may miss this until the journal has the settlement.
     pub excess: Vec<(Where, Spent)>,
 }
 
 impl Sent {
-    /// The most that it may cost by what a journal says of which so many bytes are kept.
+    /// The maximum cost according to the first `kept` bytes of the journal.
     fn most(&self, kept: usize) -> u64 {
         let more = self.more.iter().filter(|(at, _)| *at <= kept).map(|(_, tokens)| tokens);
         self.bound + more.sum::<u64>()
     }
 }
 
-/// An answer that came in pieces.
+/// A streamed response that has ended.
 #[derive(Clone, Copy, Debug)]
 pub struct Answered {
-    /// Tokens that its provider wrote, also after the last that came.
+    /// Tokens that the provider generated, including those after the last chunk that the node received.
     pub written: u64,
-    /// What it was charged.
+    /// Tokens charged.
     pub charged: u64,
-    /// What was held for it.
+    /// Tokens reserved.
     pub held: u64,
-    /// How it was written.
+    /// How the provider streamed it.
     pub writer: Writer,
-    /// How fast, as the node thought, in tokens a second.
+    /// The node's estimate of the rate, in tokens per second.
     pub pace: u64,
-    /// Whether the node slept meanwhile.
+    /// Whether the node was suspended during the stream.
     pub slept: bool,
 }
 
-/// What an amount was taken from.
+/// The source that paid for an amount.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Where {
     /// A lease.
     Lease(LeaseId),
-    /// A bucket of which the session had no lease yet.
+    /// A bucket for which the session had no lease yet.
     Unplaced(SessionId, BucketName),
 }
 
-/// See the file's purpose.
+/// Everything that actually happened in a run.
 #[derive(Debug, Default)]
 pub struct Truth {
-    /// When the run began.
+    /// Cluster time at the start of the run.
     pub start: Timestamp,
-    /// All leases ever.
+    /// Every lease that was granted.
     pub leases: BTreeMap<LeaseId, Home>,
-    /// What was spent of each bucket.
+    /// The spend in each bucket.
     pub spent: BTreeMap<Bucket, Spent>,
-    /// What was spent without a lease and waits for one to belong to.
+    /// Spend without a lease, which the session's first lease of the bucket will absorb.
     pub unplaced: BTreeMap<(SessionId, BucketName), Spent>,
-    /// Budgets of which something was spent that never got a lease: which of its windows paid is the ledger's to say.
+    /// Spend that no lease ever absorbed, per budget. The ledger decides which window pays for it.
     pub homeless: BTreeMap<BudgetId, Spent>,
-    /// Which first leases journals named, and where.
+    /// The first leases that journals recorded, with the record's offset.
     pub named: Vec<(SessionId, LeaseId, usize)>,
-    /// All budgets ever, as they were made.
+    /// Every budget, as it was first created.
     pub budgets: BTreeMap<BudgetId, Budget>,
-    /// Limits, and bursts of rolling windows, and since when.
+    /// Each budget's history of start time, limit and rolling-window burst.
     pub limits: BTreeMap<BudgetId, Vec<(Timestamp, Amount, Amount)>>,
-    /// Budgets that were deleted: what is spent of them without a lease is nobody's any more.
+    /// Deleted budgets. Their spend without a lease no longer reaches the ledger.
     pub deleted: BTreeSet<BudgetId>,
-    /// Those that were missing when the ledger heard of them last.
+    /// Budgets that are currently missing from the configuration.
     pub missing: BTreeSet<BudgetId>,
-    /// Those that an operator had begin anew.
+    /// Budgets that an operator deleted in order to recreate them.
     pub remade: BTreeSet<BudgetId>,
-    /// What operators gave.
+    /// The sum of operator credits.
     pub credits: BTreeMap<Bucket, Amount>,
-    /// What they gave and took.
+    /// The sum of operator credits and debits.
     pub adjusted: BTreeMap<Bucket, i64>,
-    /// Budgets of which more was spent than leased: debts are carried on.
+    /// Budgets with spend beyond their leases, which may carry debt into later windows.
     pub overran: BTreeSet<BudgetId>,
-    /// Operators' entries that were booked, by their ids.
+    /// The ids of the applied adjustments.
     pub entries: BTreeSet<String>,
-    /// What they said of rows, with no day.
+    /// The sum of row corrections, with the key's hour set to 0.
     pub corrections: BTreeMap<RowKey, Change>,
-    /// Sessions that spent from a bucket.
+    /// The sessions that spent from each bucket.
     pub spenders: BTreeMap<Bucket, BTreeSet<SessionId>>,
-    /// Sessions whose journal, or whose right to speak, was lost.
+    /// Sessions that lost their journal or were forgotten.
     pub lost: BTreeSet<SessionId>,
-    /// Those among them that an operator gave up: what they had to say is not heard.
+    /// The lost sessions that an operator forgot. The ledger rejects their batches.
     pub silenced: BTreeSet<SessionId>,
-    /// All requests.
+    /// All admitted requests.
     pub requests: Vec<Sent>,
-    /// The last batch that was applied of each session.
+    /// The sequence number of each session's last applied batch.
     pub applied: BTreeMap<SessionId, u64>,
-    /// Rows that a process left out because it could not know whether the ledger had them. It had not.
+    /// Rows that never reached the ledger, because a process could not tell whether they had and did not resend them.
     pub untold: Vec<(RowKey, Row)>,
-    /// What was last spent: the promises look at it.
+    /// Buckets with new spend, which the properties check after the current event.
     pub touched: Vec<Bucket>,
-    /// The answer that came in pieces and ended last: they look at it, too.
+    /// The stream that just ended, which the properties check after the current event.
     pub answered: Option<Answered>,
 }
 
 impl Truth {
-    /// Something was spent.
+    /// Records spend from `source`.
     pub fn spend(&mut self, place: &Where, spent: Spent) {
         match place {
             Where::Lease(lease) => {
@@ -213,7 +214,7 @@ impl Truth {
         }
     }
 
-    /// A session's first lease of a bucket takes what was spent before it: its journal says so there.
+    /// Attributes a session's earlier spend in a bucket to its first lease, which the journal records at `offset`.
     pub fn place(&mut self, lease: LeaseId, named_at: usize) {
         let Some(home) = self.leases.get(&lease) else { return };
         self.named.push((home.session, lease, named_at));
@@ -231,7 +232,7 @@ impl Truth {
         }
     }
 
-    /// A session is over: what it spent without a lease stays without one.
+    /// Marks the spend that an ended session made without a lease as permanently unattributed.
     pub fn leave_unplaced(&mut self, session: SessionId) {
         let left: Vec<_> = self.unplaced.extract_if(.., |(whose, _), _| *whose == session).collect();
         for ((_, bucket), spent) in left {
@@ -239,14 +240,14 @@ impl Truth {
         }
     }
 
-    /// A session's last batch is not told again, though its rows may not have been heard.
+    /// Records that a session's last batch will not be resent. Its rows are lost unless the batch was applied.
     pub fn leave_untold(&mut self, batch: Batch) {
         if self.applied.get(&batch.session).is_none_or(|last| *last < batch.sequence) {
             self.untold.extend(batch.rows);
         }
     }
 
-    /// A process goes on as another session, and its new journal begins with all that the old one had left.
+    /// Moves a process's requests to its new session, whose journal starts with a checkpoint of the old one.
     pub fn go_on_as(&mut self, old: SessionId, new: SessionId) {
         let moved = |place: &mut Where| {
             if let Where::Unplaced(session, _) = place
@@ -266,8 +267,8 @@ impl Truth {
         self.unplaced.extend(unplaced.into_iter().map(|((_, bucket), spent)| ((new, bucket), spent)));
     }
 
-    /// A process is gone, and its journal kept this many bytes. What it had open may have been spent in full, and what was
-    /// ended in the part that is lost is not known to have ended.
+    /// Records that a process died and its journal kept `kept` bytes. Open requests may count in full, and requests
+    /// that ended in the lost part have an unknown outcome.
     pub fn cut(&mut self, session: SessionId, kept: usize) {
         let (mut rests, mut excesses) = (Vec::new(), Vec::new());
         for request in self.requests.iter_mut().filter(|request| request.session == session) {
@@ -279,7 +280,7 @@ impl Truth {
                 (None, Known::Cost(_) | Known::Nothing) => false,
             };
             if let (false, Known::Unknown(_)) = (is_cut, request.known) {
-                request.known = Known::Unknown(request.most(kept)); // What it asked for on its way may be lost.
+                request.known = Known::Unknown(request.most(kept)); // Its extensions may be lost.
             }
             if is_cut {
                 request.known = if reserved { Known::Unknown(request.most(kept)) } else { Known::Nothing };
@@ -290,7 +291,7 @@ impl Truth {
             }
         }
         for (_, lease, _) in self.named.extract_if(.., |(whose, _, at)| *whose == session && *at > kept) {
-            // What was spent before that lease is told in the bucket's name, in whatever window that is then.
+            // The earlier spend is then reported by bucket name, in whichever window is current at that time.
             if let Some(home) = self.leases.get(&lease) {
                 self.homeless.entry(home.bucket.budget).or_default();
             }
@@ -304,7 +305,7 @@ impl Truth {
         }
     }
 
-    /// Notes by how much a request's cost differs from what it held in a place.
+    /// Records the difference between a request's cost and its reservation for one source.
     pub fn note_difference(
         &mut self,
         sent: usize,
@@ -329,7 +330,7 @@ impl Truth {
         }
     }
 
-    /// What was spent is not to be proven any more.
+    /// Reclassifies spend whose journal record was lost as unproven.
     fn unprove(&mut self, place: &Where, excess: Spent) {
         let spent = match place {
             Where::Lease(lease) => {
@@ -343,13 +344,14 @@ impl Truth {
         spent.unproven += excess.leased + excess.beyond;
     }
 
-    /// What of a bucket may be spent in all by strict rules, as the limit was at any time of its window, until now.
+    /// The maximum that strict enforcement allows a bucket to spend until `now`, using the highest limit during its
+    /// window.
     pub fn allowed(&self, bucket: &Bucket, now: Timestamp) -> Option<i128> {
         use tollgate_ratelimit::window::Window;
         let (name, start) = bucket;
         let budget = self.budgets.get(&name.budget)?;
         let limits = self.limits.get(&name.budget)?;
-        // A lease of a window can be had a little earlier: the limit before it counts as well.
+        // A window's leases can be prefetched, so the previous limit counts too.
         let before = limits.iter().rposition(|(at, ..)| *at <= *start).unwrap_or_default().saturating_sub(1);
         let limit = limits[before..].iter().map(|(_, limit, _)| *limit).max()?;
         let burst = limits[before..].iter().map(|(.., burst)| *burst).max()?;

@@ -1,4 +1,4 @@
-//! Nodes, network, cluster and clients, and what happens next. Everything is decided by the plan and by dice of its seed.
+//! The simulator's state and event loop. The plan and its seed determine everything that happens.
 
 use std::collections::BTreeMap;
 
@@ -13,135 +13,135 @@ use super::queue::Queue;
 use super::truth::Truth;
 use crate::properties::Violated;
 
-/// How often the leader says what time it is.
+/// The interval at which the leader advances cluster time.
 const TICK_MS: u64 = 500;
 
-/// Something that happens.
+/// A scheduled event.
 #[derive(Debug)]
 pub enum Event {
-    /// The plan's action of that number.
+    /// Executes the plan's action with this index.
     Act(usize),
-    /// A node looks after its wallet, and will again.
+    /// A node's periodic wallet poll.
     Beat(usize),
-    /// It looks once more in between.
+    /// An early wallet poll.
     Look(Asker),
-    /// A message reaches the leader's member, if that is one.
+    /// A message reaches the leader, if there is one.
     Said(Asker, Saying),
     /// A message reaches a node.
     Told(Asker, Telling),
-    /// The leader proposes what came.
+    /// The leader proposes the batches that it has received.
     Propose,
     /// A proposal is committed.
     Commit(u64),
-    /// The leader says what time it is.
+    /// The leader advances cluster time.
     Tick,
-    /// There is a leader again.
+    /// A new leader is elected, with this clock offset.
     Elected(i64),
-    /// The other member applies some more.
+    /// The follower applies some of its backlog.
     Follow,
-    /// A request asks for more on its way.
+    /// A request extends its reservation.
     Extend(Asker, u64),
-    /// A piece of an answer comes.
+    /// A chunk of a streamed response arrives.
     Piece(Asker, u64),
-    /// A request ends: what it did cost is spent.
+    /// A request ends, and its cost is spent in the wallet.
     End(Asker, u64),
-    /// The journal notes that.
+    /// A request's cost is written to the journal.
     Settle(Asker, u64),
-    /// It is added to the rows that the ledger hears next.
+    /// A request's cost is added to the rows for the next batch.
     Book(Asker, u64),
     /// A process starts.
     Start(usize),
-    /// An operator says something.
+    /// An operator submits a command.
     Operate(Command),
-    /// The budget of that number in the plan is not wanted.
+    /// The leader reconciles the ledger without the plan's budget with this index.
     Without(usize),
 }
 
-/// What a node says.
+/// A message from a node to the leader.
 #[derive(Clone, Debug)]
 pub enum Saying {
-    /// This run of its process has started.
+    /// Opens a session for this incarnation.
     Open(u64),
-    /// A batch.
+    /// Reports usage and requests leases.
     Batch(Batch),
-    /// A session has nothing more to say.
+    /// Closes a session.
     Close(SessionId),
 }
 
-/// What a node is told.
+/// A message from the leader to a node.
 #[derive(Clone, Debug)]
 pub enum Telling {
-    /// An answer to a batch.
+    /// The response to a batch.
     Answer(Answer),
-    /// What became of `Open`, for which run.
+    /// The response to `Open`, with the incarnation that sent it.
     Opened(u64, Outcome),
-    /// What became of `Close`.
+    /// The response to `Close`.
     Closed(SessionId),
-    /// A hint.
+    /// A best-effort notification about a lease.
     Nudge(Nudge),
 }
 
-/// See the file's purpose.
+/// The complete state of a simulation.
 pub struct World {
-    /// What is tried.
+    /// The plan that is being run.
     pub plan: Plan,
-    /// True time, in milliseconds since the beginning.
+    /// Simulated time in milliseconds since the start, without any clock drift.
     pub now_ms: u64,
-    /// What happens next.
+    /// Pending events.
     pub queue: Queue<Event>,
-    /// The network's and the cluster's luck.
+    /// The source of randomness for everything outside the plan.
     pub dice: Dice,
-    /// The cluster.
+    /// The ledger replicas and the abstract Raft.
     pub cluster: Cluster,
     /// The nodes.
     pub nodes: Vec<Node>,
-    /// Which node has which session.
+    /// The node index of each session.
     pub holders: BTreeMap<SessionId, usize>,
-    /// What really happened.
+    /// What actually happened.
     pub truth: Truth,
-    /// What an operator entered last.
+    /// The last adjustment that an operator submitted.
     pub last_entry: Option<Adjustment>,
-    /// Numbers for requests.
+    /// The last request number that was assigned.
     pub next_request: u64,
-    /// Whether all faults are over.
+    /// Whether all faults have ended.
     pub healed: bool,
-    /// Whether every node gives everything back.
+    /// Whether all nodes are draining.
     pub leaving: bool,
-    /// What happened, if anybody wants to read it.
+    /// The trace, if tracing is on.
     pub trace: Option<Vec<String>>,
-    /// What became of requests.
+    /// Event counts.
     pub figures: Figures,
 }
 
-/// What became of requests, and what it took.
+/// Event counts of one or more runs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Figures {
-    /// Requests that were let through.
+    /// Requests admitted.
     pub admitted: u64,
-    /// Requests that were refused.
+    /// Requests refused.
     pub refused: u64,
-    /// Those among both that waited.
+    /// Requests that waited for a lease, whether admitted or refused.
     pub waited: u64,
-    /// Requests that met no process.
+    /// Requests sent to a node that was not serving.
     pub unserved: u64,
-    /// Times that a growing answer got more.
+    /// Reservation extensions granted to streams.
     pub grown: u64,
-    /// Answers that were ended for want of more.
+    /// Streams truncated because no more could be reserved.
     pub cut: u64,
-    /// Batches that were applied.
+    /// Batches applied.
     pub batches: u64,
-    /// Their items.
+    /// Items in those batches.
     pub items: u64,
     /// Processes that died.
     pub deaths: u64,
-    /// Processes that went on as another session.
+    /// Processes that resumed with a new session.
     pub resumed: u64,
-    /// Leaders that were lost.
+    /// Leader failures.
     pub leaders: u64,
 }
 
 impl Figures {
-    /// Adds those of another run.
+    /// Adds the counts of another run.
     pub fn add(&mut self, more: Self) {
         self.admitted += more.admitted;
         self.refused += more.refused;
@@ -158,10 +158,10 @@ impl Figures {
 }
 
 impl World {
-    /// The world before anything happened.
+    /// Creates the initial state for a plan.
     ///
     /// # Panics
-    /// If the plan has a budget that no ledger takes.
+    /// If the ledger rejects one of the plan's budgets.
     pub fn new(plan: &Plan) -> Self {
         let mut dice = Dice::new(plan.seed, 2);
         let mut world = Self {
@@ -182,7 +182,7 @@ impl World {
         };
         for budget in &plan.shape.budgets {
             let command = Command::SetBudget(Box::new(budget.clone()));
-            world.apply(command, plan.shape.start).expect("an empty ledger takes a budget");
+            world.apply(command, plan.shape.start).expect("an empty ledger accepts a budget");
         }
         for (number, action) in plan.actions.iter().enumerate() {
             world.queue.push(action.at_ms, Event::Act(number));
@@ -196,14 +196,14 @@ impl World {
         world
     }
 
-    /// Notes something for a reader.
+    /// Appends a line to the trace, if tracing is on.
     pub fn note(&mut self, text: impl FnOnce() -> String) {
         if let Some(trace) = &mut self.trace {
             trace.push(format!("{:>8} {}", self.now_ms, text()));
         }
     }
 
-    /// The next thing happens. Whether there was one.
+    /// Processes the next event. Returns false if the queue is empty.
     pub fn step(&mut self) -> Result<bool, Violated> {
         let Some((at_ms, event)) = self.queue.pop() else { return Ok(false) };
         self.now_ms = at_ms;
@@ -244,7 +244,7 @@ impl World {
                 self.queue.push(at_ms + TICK_MS, Event::Tick);
             }
             Event::Elected(skew_ms) => {
-                self.note(|| format!("a leader, its clock is off by {skew_ms} ms"));
+                self.note(|| format!("leader elected, clock offset {skew_ms} ms"));
                 self.cluster.has_leader = true;
                 self.cluster.skew_ms = skew_ms;
             }
@@ -266,20 +266,20 @@ impl World {
         Ok(true)
     }
 
-    /// A request of a process that is still there goes on.
+    /// Runs the next step of a request, unless its process has died.
     fn go_on(&mut self, asker: Asker, request: u64, how: fn(&mut Self, usize, u64)) {
         if self.is_alive(asker) {
             how(self, asker.0, request);
         }
     }
 
-    /// Whether nobody has anything more to say.
+    /// Whether all nodes have stopped and all sessions are closed.
     pub fn is_settled(&self) -> bool {
         let gone = |node: &Node| matches!(node.life, super::node::Life::Down);
         self.nodes.iter().all(gone) && self.cluster.ledger.sessions().next().is_none()
     }
 
-    /// When a node wakes up that this is about, if it sleeps.
+    /// If the event's node is suspended, the time at which it resumes.
     fn asleep(&self, event: &Event) -> Option<u64> {
         let node = match event {
             Event::Beat(node)
@@ -323,12 +323,12 @@ impl World {
         (until > self.now_ms).then_some(until)
     }
 
-    /// Whether that run of the node goes on.
+    /// Whether this run of the node is still the current one.
     pub fn is_alive(&self, (node, run): Asker) -> bool {
         self.nodes[node].run == run
     }
 
-    /// A message that may get lost, be late, or come twice.
+    /// Sends a message, which may be lost, delayed or duplicated.
     pub fn send(&mut self, node: usize, mut event: impl FnMut() -> Event) {
         let shape = &self.plan.shape;
         let (delay_ms, lost, doubled) = (shape.delay_ms, shape.lost, shape.doubled);

@@ -1,10 +1,10 @@
-//! What happens to lines between nodes.
+//! Network faults: partitions and degraded links.
 
 use super::{Did, Until};
 use crate::real::fleet::Fleet;
 use crate::real::schedule::{Cut, Line};
 
-/// Cuts the ways that a partition cuts.
+/// Partitions the network until the deadline.
 pub(super) async fn cut(
     fleet: &Fleet,
     cut: &Cut,
@@ -18,7 +18,7 @@ pub(super) async fn cut(
     Ok(Some(Did::default()))
 }
 
-/// Has nodes' lines be longer.
+/// Adds latency, jitter and loss to the targets' links until the deadline.
 pub(super) async fn lengthen(
     fleet: &Fleet,
     line: Line,
@@ -36,7 +36,7 @@ pub(super) async fn lengthen(
     Ok(Some(Did::default()))
 }
 
-/// From whom to whom nothing arrives.
+/// The directions that a partition blocks, as `(from, to)`.
 fn ways(nodes: usize, cut: &Cut, whom: &[usize]) -> Vec<(usize, usize)> {
     let pairs = (0..nodes).flat_map(|from| (0..nodes).map(move |to| (from, to)));
     let is_cut = |from: usize, to: usize| {
@@ -52,7 +52,7 @@ fn ways(nodes: usize, cut: &Cut, whom: &[usize]) -> Vec<(usize, usize)> {
     pairs.filter(|(from, to)| from != to && is_cut(*from, *to)).collect()
 }
 
-/// On which side of a bridge a node is.
+/// Whether a node is in the first of the two halves that a bridge node connects.
 fn half(nodes: usize, place: usize, bridge: &[usize]) -> bool {
     let before = (0..place).filter(|other| !bridge.contains(other)).count();
     before < (nodes - bridge.len()).div_ceil(2)
@@ -64,7 +64,7 @@ mod tests {
     use crate::real::schedule::Whom;
 
     #[test]
-    fn a_partition_cuts_the_ways_that_it_should() {
+    fn a_partition_blocks_the_expected_directions() {
         let whom = Whom::Node(0);
         for (nodes, cut, places, found) in [
             (3, Cut::Mute(whom), vec![0], vec![(0, 1), (0, 2)]),
@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bridge_of_five_has_two_on_each_side() {
+    fn a_bridge_among_five_nodes_has_two_on_each_side() {
         let cut = ways(5, &Cut::Bridge(Whom::Node(2)), &[2]);
         assert_eq!(cut, [(0, 3), (0, 4), (1, 3), (1, 4), (3, 0), (3, 1), (4, 0), (4, 1)]);
     }

@@ -1,4 +1,4 @@
-//! What happens to the machine below a node: its clock, its disk, and the files on it.
+//! Machine faults: clock jumps, full and failing disks, and truncated files.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -11,12 +11,12 @@ use crate::real::fleet::{Fleet, Node, id_of};
 use crate::real::schedule::Part;
 
 const DONE: Result<Option<Did>, String> = Ok(Some(Did { lost_data: false }));
-/// A node that can't start says so within this time.
+/// A node that cannot start exits within this time.
 const GIVES_UP: Duration = Duration::from_secs(4);
-/// For others to forget one that is gone.
+/// The time allowed for the cluster to forget a lost node.
 const FORGET: Duration = Duration::from_secs(30);
 
-/// A wall clock jumps, and jumps back.
+/// Shifts the targets' wall clocks until the deadline.
 pub(super) async fn jump(
     fleet: &Fleet,
     ahead_s: i64,
@@ -29,7 +29,7 @@ pub(super) async fn jump(
     DONE
 }
 
-/// Disks are full for a while. Nobody does anything to the nodes.
+/// Fills the targets' disks until the deadline. The nodes must recover without intervention.
 pub(super) async fn fill(fleet: &Fleet, whom: &[usize], until: Until) -> Result<Option<Did>, String> {
     for place in whom {
         fleet.disks[*place].fill();
@@ -39,7 +39,7 @@ pub(super) async fn fill(fleet: &Fleet, whom: &[usize], until: Until) -> Result<
     DONE
 }
 
-/// A disk fails. It is mended as operators do it, with the node stopped.
+/// Makes a disk fail until the deadline, then stops the node and repairs the disk as an operator would.
 pub(super) async fn fail(fleet: &Fleet, whom: &[usize], until: Until) -> Result<Option<Did>, String> {
     for place in whom {
         let mut node = fleet.node(*place).await;
@@ -52,11 +52,11 @@ pub(super) async fn fail(fleet: &Fleet, whom: &[usize], until: Until) -> Result<
         fleet.disks[*place].repair()?;
         restart_or_replace(fleet, &mut node, *place).await?;
     }
-    // What the disk never took is gone.
+    // Writes that the disk rejected are lost.
     Ok(Some(Did { lost_data: true }))
 }
 
-/// A node is killed, and a file has lost its end when it comes back.
+/// Kills a node, truncates one of its files, and restarts it.
 pub(super) async fn tear(
     fleet: &Fleet,
     part: Part,
@@ -76,17 +76,17 @@ pub(super) async fn tear(
     Ok(Some(Did { lost_data: true }))
 }
 
-/// Who says that its data can't be used is replaced, as its message asks for.
+/// Restarts a node. If it rejects its data and exits, replaces it, as its error message instructs.
 async fn restart_or_replace(fleet: &Fleet, node: &mut Node, place: usize) -> Result<(), String> {
     node.start(&fleet.site)?;
     if !node.ends_within(GIVES_UP).await {
         return Ok(());
     }
-    println!("          node-{place} does not start with this data, so another one takes its place");
+    println!("          node-{place} cannot start with this data and is being replaced");
     let deadline = Instant::now() + FORGET;
     while let Err(why) = forget(fleet, place).await {
         if Instant::now() > deadline {
-            return Err(format!("node-{place} could not be forgotten: {why}"));
+            return Err(format!("cannot remove node-{place} from the cluster: {why}"));
         }
         sleep(Duration::from_secs(1)).await;
     }
@@ -95,11 +95,11 @@ async fn restart_or_replace(fleet: &Fleet, node: &mut Node, place: usize) -> Res
 
 async fn forget(fleet: &Fleet, place: usize) -> Result<(), String> {
     let other = (place + 1) % fleet.site.nodes;
-    let id = id_of(place, other).await.ok_or("nobody knows it")?;
+    let id = id_of(place, other).await.ok_or("the node is not in the member list")?;
     fleet.site.command(other, &["forget", &id.to_string()]).await
 }
 
-/// The newest file of this part loses its end. Where there is none yet, nothing does.
+/// Truncates the newest file of the given kind, if there is one.
 fn cut_end(data: &Path, part: Part) -> Result<(), String> {
     let (folder, lost): (&str, fn(u64) -> u64) = match part {
         Part::Log => ("log/sled/db", |_| 3_000),
@@ -131,7 +131,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_newest_file_loses_its_end() {
+    fn the_newest_file_is_truncated() {
         let folder = std::env::temp_dir().join(format!("tollgate-torn-{}", std::process::id()));
         let journal = folder.join("journal");
         fs::create_dir_all(&journal).expect("a folder");
@@ -139,9 +139,9 @@ mod tests {
         let older = File::options().write(true).create_new(true).open(journal.join("3")).expect("a file");
         older.set_modified(SystemTime::UNIX_EPOCH).expect("a time");
         cut_end(&folder, Part::Journal).expect("a shorter file");
-        cut_end(&folder, Part::Snapshot).expect("none is there");
-        let length = fs::metadata(journal.join("2")).expect("it is there").len();
-        fs::remove_dir_all(&folder).expect("it was ours");
+        cut_end(&folder, Part::Snapshot).expect("a missing file is ignored");
+        let length = fs::metadata(journal.join("2")).expect("the file exists").len();
+        fs::remove_dir_all(&folder).expect("the directory is removed");
         assert_eq!(length, 80);
     }
 }

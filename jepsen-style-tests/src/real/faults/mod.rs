@@ -1,4 +1,4 @@
-//! Does to nodes what the schedule says, and mends it. Each fault is a task of its own, so that several can be there at once.
+//! Injects and repairs the scheduled faults. Each fault is a separate future, so faults can overlap.
 
 mod lines;
 mod machines;
@@ -13,7 +13,7 @@ use super::fleet::Fleet;
 use super::history::Struck;
 use super::schedule::{Cut, Fault, Planned, Whom};
 
-/// The time of a run.
+/// Measures time since the start of a run.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Clock(Instant);
 
@@ -31,7 +31,7 @@ impl Clock {
     }
 }
 
-/// When a fault is to be mended.
+/// The time at which a fault ends.
 #[derive(Clone, Copy, Debug)]
 struct Until {
     clock: Clock,
@@ -43,20 +43,20 @@ impl Until {
         self.clock.reach(self.at_ms).await;
     }
 
-    /// Another fault had the node until now.
+    /// Whether the deadline has passed, which can happen while another fault has the node locked.
     fn is_over(self) -> bool {
         self.clock.now_ms() >= self.at_ms
     }
 }
 
-/// What became of a fault.
+/// The outcome of a fault.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Did {
-    /// A node lost data that nobody else had.
+    /// A node lost data that was not replicated yet.
     lost_data: bool,
 }
 
-/// Plays them all.
+/// Runs all scheduled faults and returns their records, sorted by start time.
 pub(super) async fn play(fleet: &Fleet, planned: Vec<Planned>, clock: Clock) -> Result<Vec<Struck>, String> {
     let all = planned.into_iter().map(|planned| strike(fleet, planned, clock));
     let mut struck: Vec<Struck> = try_join_all(all).await?.into_iter().flatten().collect();
@@ -64,7 +64,7 @@ pub(super) async fn play(fleet: &Fleet, planned: Vec<Planned>, clock: Clock) -> 
     Ok(struck)
 }
 
-/// None: there was nothing left to strike.
+/// Injects one fault and repairs it. Returns `None` if the fault was skipped.
 async fn strike(fleet: &Fleet, planned: Planned, clock: Clock) -> Result<Option<Struck>, String> {
     let Planned { from_ms, until_ms, fault } = planned;
     clock.reach(from_ms).await;
@@ -86,7 +86,7 @@ async fn strike(fleet: &Fleet, planned: Planned, clock: Clock) -> Result<Option<
     };
     let Some(did) = did? else { return Ok(None) };
     let until_ms = clock.now_ms();
-    println!("{:>6.1} s  no longer {fault}: {}", seconds(until_ms), named(&nodes));
+    println!("{:>6.1} s  ended ({fault}): {}", seconds(until_ms), named(&nodes));
     let (what, stops) = (fault.to_string(), stops(&fault));
     Ok(Some(Struck { from_ms, until_ms, what, nodes, stops, lost_data: did.lost_data }))
 }
@@ -111,7 +111,7 @@ async fn whom(fleet: &Fleet, fault: &Fault) -> Vec<usize> {
     }
 }
 
-/// Whether the nodes' processes stand still, or are gone for a while: clients get no answers then.
+/// Whether the fault pauses or stops the process, so that clients get no responses.
 fn stops(fault: &Fault) -> bool {
     match fault {
         Fault::Kill(_)
@@ -121,7 +121,7 @@ fn stops(fault: &Fault) -> bool {
         | Fault::Upgrade
         | Fault::Failing(_)
         | Fault::Torn(..)
-        // It starts itself anew.
+        // A node restarts itself after its disk was full.
         | Fault::Full(_) => true,
         Fault::Partition(_) | Fault::Clock(..) | Fault::Far(..) | Fault::AllFar(_) => false,
     }
@@ -131,7 +131,7 @@ fn named(places: &[usize]) -> String {
     places.iter().map(|place| format!("node-{place}")).collect::<Vec<_>>().join(", ")
 }
 
-#[expect(clippy::cast_precision_loss, reason = "for people to read")]
+#[expect(clippy::cast_precision_loss, reason = "only for display")]
 fn seconds(ms: u64) -> f64 {
     ms as f64 / 1_000.0
 }

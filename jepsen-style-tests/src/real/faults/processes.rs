@@ -1,4 +1,4 @@
-//! What happens to nodes' processes, by themselves or by operators.
+//! Process faults and operator actions: kill, pause, restart, upgrade and leave.
 
 use super::{Did, Until};
 use crate::real::fleet::Fleet;
@@ -6,7 +6,7 @@ use crate::real::hosts::Version;
 
 const DONE: Result<Option<Did>, String> = Ok(Some(Did { lost_data: false }));
 
-/// `kill -9`, and a new start.
+/// Sends SIGKILL and restarts the node at the deadline.
 pub(super) async fn kill(fleet: &Fleet, whom: &[usize], until: Until) -> Result<Option<Did>, String> {
     for place in whom {
         let mut node = fleet.node(*place).await;
@@ -20,7 +20,7 @@ pub(super) async fn kill(fleet: &Fleet, whom: &[usize], until: Until) -> Result<
     DONE
 }
 
-/// It stands still.
+/// Suspends the process until the deadline.
 pub(super) async fn pause(fleet: &Fleet, whom: &[usize], until: Until) -> Result<Option<Did>, String> {
     for place in whom {
         let node = fleet.node(*place).await;
@@ -34,7 +34,7 @@ pub(super) async fn pause(fleet: &Fleet, whom: &[usize], until: Until) -> Result
     DONE
 }
 
-/// Each is stopped and started, and serves before it is the next one's turn.
+/// Performs a rolling restart, waiting for each node to be ready before stopping the next.
 pub(super) async fn restart(fleet: &Fleet) -> Result<Option<Did>, String> {
     for place in 0..fleet.site.nodes {
         let mut node = fleet.node(place).await;
@@ -45,7 +45,7 @@ pub(super) async fn restart(fleet: &Fleet) -> Result<Option<Did>, String> {
     DONE
 }
 
-/// The first that still runs the older version gets the newer one.
+/// Upgrades the first node that still runs the older version.
 pub(super) async fn upgrade(fleet: &Fleet) -> Result<Option<Did>, String> {
     for place in 0..fleet.site.nodes {
         let mut node = fleet.node(place).await;
@@ -60,7 +60,7 @@ pub(super) async fn upgrade(fleet: &Fleet) -> Result<Option<Did>, String> {
     Ok(None)
 }
 
-/// It gives back what it holds, and ends; later another one comes in its place.
+/// Makes a node return its leases and leave the cluster. A new node joins at the deadline.
 pub(super) async fn leave(fleet: &Fleet, whom: &[usize], until: Until) -> Result<Option<Did>, String> {
     for place in whom {
         let mut node = fleet.node(*place).await;
@@ -68,12 +68,12 @@ pub(super) async fn leave(fleet: &Fleet, whom: &[usize], until: Until) -> Result
             return Ok(None);
         }
         if let Err(why) = fleet.site.command(*place, &["leave"]).await {
-            // Others may be away that have to agree. An operator would try again later.
+            // The nodes that must agree may be unavailable. An operator would retry later.
             println!("          node-{place} did not leave: {why}");
             return Ok(None);
         }
         if !node.ends_within(super::super::fleet::STOP).await {
-            return Err(format!("node-{place} left and did not end"));
+            return Err(format!("node-{place} left the cluster but did not exit"));
         }
         until.over().await;
         node.replace(&fleet.site)?;

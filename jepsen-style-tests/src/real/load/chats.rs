@@ -1,5 +1,5 @@
-//! Clients, each at one node and with one budget, and with habits: most want whole answers, some streams; some are slow, some write
-//! much, and some go away in the middle.
+//! Chat clients, each bound to one node and one budget. Most requests are non-streaming; others stream, are slow, have
+//! a large body, or disconnect early.
 
 use std::time::Duration;
 
@@ -12,41 +12,41 @@ use crate::real::history::{Budget, End, Request};
 use crate::real::hosts::door;
 use crate::sim::dice::Dice;
 
-/// What clients say.
+/// The default prompt.
 pub(in crate::real) const QUESTION: &str = "How are you today?";
-/// Between two requests of a client, for each node: a larger cluster has more clients, and the same load.
+/// The delay between a client's requests, multiplied by the node count so that the total load is constant.
 const PAUSE_MS: u64 = 170;
-/// A client waits so long for an answer: longer than a node lets a request wait for what others hold.
+/// Longer than a node lets a request wait for budget that other requests have reserved.
 const PATIENCE: Duration = Duration::from_secs(15);
-/// Words of a long question.
+/// The number of words in a long prompt.
 const LONG: usize = 30_000;
 
-/// What a client does with a request.
+/// How a client behaves in one request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Manner {
     Plain,
     Stream,
     Slow,
     Long,
-    /// It goes away after so long.
+    /// Disconnects after this many milliseconds.
     Leave(u64),
 }
 
-/// Who asks.
+/// A chat client.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::real) struct Client {
     pub(in crate::real) node: usize,
     pub(in crate::real) budget: Budget,
-    /// It shows the guest's key, and the ample budget pays.
+    /// Whether it uses the guest key, which the ample budget pays for.
     pub(in crate::real) is_guest: bool,
 }
 
 impl Client {
-    /// Everybody who chats during a run of so many nodes.
+    /// The clients of a run with `nodes` nodes.
     pub(in crate::real) fn all(nodes: usize) -> Vec<Self> {
         let at = |node| {
             let of = move |budget| Self { node, budget, is_guest: false };
-            // These two have to be spent by more than one client.
+            // These two budgets need concurrent clients on each node.
             let more = [Budget::Scarce, Budget::Ample].map(of);
             let guest = Self { node, budget: Budget::Ample, is_guest: true };
             Budget::ALL.map(of).into_iter().chain(more).chain([guest])
@@ -64,7 +64,7 @@ impl Client {
         }
     }
 
-    /// Sends one chat after the other.
+    /// Sends requests sequentially until the run ends.
     pub(in crate::real) async fn chat(self, run: Run, number: u64) -> Vec<Request> {
         let Self { node, budget, is_guest } = self;
         let mut dice = Dice::new(run.seed, number);
@@ -87,7 +87,7 @@ impl Client {
         let question = if manner == Manner::Long { "word ".repeat(LONG) } else { QUESTION.to_owned() };
         let key = if self.is_guest { "guest" } else { self.budget.name() };
         let streams = matches!(manner, Manner::Stream | Manner::Slow | Manner::Leave(_));
-        // Who leaves would have had a longer answer.
+        // Request a longer response, so that the client disconnects before it ends.
         let most = if matches!(manner, Manner::Leave(_)) { 200 } else { 20 };
         let messages = json!([{"role": "user", "content": question}]);
         let mut body = json!({"model": model, "max_tokens": most, "messages": messages, "stream": streams});
@@ -108,7 +108,7 @@ impl Client {
     }
 }
 
-/// Sends one plain chat.
+/// Sends one non-streaming chat request.
 pub(in crate::real) async fn ask(node: usize, budget: Budget, model: &str, question: &str) -> End {
     let messages = json!([{"role": "user", "content": question}]);
     let body = json!({"model": model, "max_tokens": 20, "messages": messages}).to_string();
@@ -127,7 +127,7 @@ async fn send(node: usize, key: &str, body: &str, pace: Pace, patience: Duration
     }
 }
 
-/// The last count that an answer tells, in one piece or in events. None: it broke off.
+/// The last `total_tokens` in a JSON or SSE response body, or `None` if the response was cut short.
 fn tokens(answer: &str) -> Option<u64> {
     let (_, after) = answer.rsplit_once("\"total_tokens\":")?;
     let digits = after.trim_start().split(|one: char| !one.is_ascii_digit()).next()?;
@@ -139,7 +139,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_count_is_the_answers() {
+    fn the_last_token_count_is_used() {
         assert_eq!(tokens("{\"usage\":{\"total_tokens\": 28}}"), Some(28));
         assert_eq!(tokens("data: {\"total_tokens\":1}\n\ndata: {\"total_tokens\":28,\"x\":2}\n\n"), Some(28));
         assert_eq!(tokens("data: {\"choices\":[]}"), None);

@@ -1,4 +1,4 @@
-//! What nodes take of their machines, minute by minute.
+//! Samples the nodes' memory and disk usage.
 
 use std::fs;
 use std::path::Path;
@@ -9,7 +9,7 @@ use crate::real::history::Footprint;
 
 const MINUTE_MS: u64 = 60_000;
 
-/// The most that any node takes, at the end of each minute.
+/// Records the highest usage of any node at the end of each minute.
 pub(in crate::real) async fn watch(run: Run, fleet: &Fleet) -> Vec<Footprint> {
     let mut seen = Vec::new();
     for minute in 1..=run.end_ms / MINUTE_MS {

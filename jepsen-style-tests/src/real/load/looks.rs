@@ -1,4 +1,4 @@
-//! People and machines who look: at readiness, at who leads, at the ledger, and at the provider's own counters.
+//! Pollers for readiness, the leader, the configuration revision, the ledger and the provider's counters.
 
 use std::time::Duration;
 
@@ -11,14 +11,13 @@ use crate::real::history::{About, Budget, Leader, Probe, Produced, Read, Spendin
 use crate::real::hosts::{admin, leader_by, provider};
 use crate::real::manifest;
 
-/// Between two looks of one kind.
+/// The base interval between two polls.
 const PAUSE: Duration = Duration::from_millis(500);
-/// How long a probe's answer may take.
 const GLANCE: Duration = Duration::from_secs(2);
-/// Longer than a node tries to be current.
+/// Longer than a node's own timeout for a linearizable read.
 const PATIENCE: Duration = Duration::from_secs(12);
 
-/// Asks a node again and again whether it is ready and healthy.
+/// Polls a node's `/readyz` and `/healthz`.
 pub(in crate::real) async fn probe(run: Run, node: usize) -> Vec<Probe> {
     let mut seen = Vec::new();
     let status =
@@ -31,7 +30,7 @@ pub(in crate::real) async fn probe(run: Run, node: usize) -> Vec<Probe> {
     seen
 }
 
-/// Asks a node again and again who leads.
+/// Polls a node for the current leader.
 pub(in crate::real) async fn leaders(run: Run, node: usize) -> Vec<Leader> {
     let mut seen: Vec<Leader> = Vec::new();
     while run.goes_on() {
@@ -43,7 +42,7 @@ pub(in crate::real) async fn leaders(run: Run, node: usize) -> Vec<Leader> {
     seen
 }
 
-/// Asks one node after the other for what is promised to be current. `first`: with which to begin.
+/// Reads a value from each node in turn, starting at node `first`.
 pub(in crate::real) async fn read(run: Run, about: About, first: usize) -> Vec<Read> {
     let mut seen = Vec::new();
     for node in (0..run.nodes).cycle().skip(first) {
@@ -61,7 +60,7 @@ pub(in crate::real) async fn read(run: Run, about: About, first: usize) -> Vec<R
 
 async fn current(node: usize, about: About) -> Option<u64> {
     let (method, path, body) = match about {
-        // What it would change is decided by what is in force now.
+        // A dry run is evaluated against the current configuration and returns its revision.
         About::Revision => ("PUT", "/v1/resources?dry-run=true", manifest::swing(true)),
         About::Ledger => ("GET", "/v1/ledger?group_by=consumer", String::new()),
         About::Replica => ("GET", "/v1/ledger?group_by=consumer&freshness=replica", String::new()),
@@ -78,7 +77,7 @@ async fn current(node: usize, about: About) -> Option<u64> {
     }
 }
 
-/// Reads again and again what the provider produced for the scarce budget.
+/// Polls the provider's token count for the scarce budget.
 pub(in crate::real) async fn watch(run: Run) -> Vec<Spending> {
     let mut seen = Vec::new();
     while run.goes_on() {
@@ -92,7 +91,7 @@ pub(in crate::real) async fn watch(run: Run) -> Vec<Spending> {
     seen
 }
 
-/// What the provider did for each model.
+/// Fetches the provider's usage per model.
 pub(in crate::real) async fn produced() -> Option<Vec<(String, Produced)>> {
     let answer = client::send(provider(), &Ask::admin("/simulate/stats"), PATIENCE).await?;
     let Value::Object(models) = answer.json()["models"].take() else { return None };

@@ -1,5 +1,5 @@
-//! What goes on during a run: clients that chat (`chats`), an operator who changes things (`operator`), and people who look
-//! (`looks`). Each notes what it sees, and ends with the run.
+//! The workload of a run: chat clients (`chats`), an operator (`operator`) and monitoring (`pollers`, `footprint`).
+//! Each task records what it observes until the run ends.
 
 pub(super) mod chats;
 pub(super) mod footprint;
@@ -9,20 +9,20 @@ pub(super) mod operator;
 use super::faults::Clock;
 use super::history::Budget;
 
-/// The scarce budget's first limit, and what it grows by: about half of what clients want.
+/// The scarce budget's initial limit and its increment, which covers about half of the demand.
 pub(super) const FIRST_LIMIT: u64 = 2_000;
 const MORE: u64 = 400;
-/// What one of its users may spend of it.
+/// The limit of one user within the scarce budget.
 pub(super) const INNER_LIMIT: u64 = 3_000;
-/// The budget of a minute: spent after some seconds.
+/// The per-minute limit, which is exhausted after a few seconds.
 pub(super) const BRIEF_LIMIT: u64 = 3_000;
-/// The budget that may be passed, and by how much on each run of a node.
+/// The bounded budget's limit, and the amount by which each run of a node may exceed it.
 pub(super) const BOUNDED_LIMIT: u64 = 5_000;
 pub(super) const PER_NODE: u64 = 500;
-/// The provider counts at most a thousand models apart.
+/// The provider keeps separate counters for at most 1,000 models.
 const MOST_MODELS: u64 = 900;
 
-/// How long a run takes, and how it is divided.
+/// The parameters that all workload tasks share.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Run {
     pub(super) clock: Clock,
@@ -36,9 +36,9 @@ impl Run {
         self.clock.now_ms() < self.end_ms
     }
 
-    /// The model of this moment: what is counted wrongly shows for its second and node.
+    /// The model name for a request sent now. It encodes the node and time slice, so that a wrong count can be located.
     fn model(self, budget: Budget, node: usize) -> String {
-        // Those who leave have models of their own.
+        // Requests that disconnect use separate model names, which doubles the count.
         let apart = 2 * Budget::ALL.len() as u64 * self.nodes as u64;
         let slice_ms = (self.end_ms * apart / MOST_MODELS).max(1_000);
         format!("{}.{node}.{}", budget.name(), self.clock.now_ms() / slice_ms)

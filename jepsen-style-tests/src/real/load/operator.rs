@@ -1,4 +1,4 @@
-//! An operator who changes limits and keys, at one node after the other.
+//! An operator who changes limits and keys, using each node in turn.
 
 use std::time::Duration;
 
@@ -10,14 +10,14 @@ use crate::real::history::{Change, Switch, Switched};
 use crate::real::hosts::admin;
 use crate::real::manifest;
 
-/// Between two changes of the limit, and how long one may take: longer than a node tries.
+/// The interval between limit changes, and the request timeout, which is longer than a node's own.
 const CHANGE: Duration = Duration::from_secs(2);
 const PATIENCE: Duration = Duration::from_secs(12);
-/// How long something is allowed, and how long it is not: longer than leases are valid.
+/// How long access stays enabled and disabled. The disabled period is longer than a lease is valid.
 const ON: Duration = Duration::from_secs(9);
 const OFF: Duration = Duration::from_secs(50);
 
-/// Raises the scarce budget's limit.
+/// Raises the scarce budget's limit periodically.
 pub(in crate::real) async fn raise(run: Run) -> Vec<Change> {
     let mut changes = vec![Change { limit: FIRST_LIMIT, revision: Some(0), ..Change::default() }];
     let mut limit = FIRST_LIMIT;
@@ -34,13 +34,13 @@ pub(in crate::real) async fn raise(run: Run) -> Vec<Change> {
     changes
 }
 
-/// Takes something away, and gives it back, again and again.
+/// Alternately disables and enables the guest key or the swing budget.
 pub(in crate::real) async fn switch(run: Run, what: Switched) -> Vec<Switch> {
     let (mut switches, mut on, mut node) = (Vec::new(), true, 0);
     while run.goes_on() {
         sleep(if on { ON } else { OFF }.min(left(run))).await;
         on = !on;
-        // It is done again until a node says that it is done.
+        // Retry until a node acknowledges the change.
         while run.goes_on() {
             let from_ms = run.clock.now_ms();
             let done = match (what, on) {
@@ -64,13 +64,13 @@ fn left(run: Run) -> Duration {
     Duration::from_millis(run.end_ms.saturating_sub(run.clock.now_ms()))
 }
 
-/// Changes resources for the whole cluster at a node, which tells the new revision.
+/// Applies or deletes resources through a node's admin API. Returns the new revision.
 pub(in crate::real) async fn change(node: usize, method: &'static str, body: String) -> Result<u64, String> {
     let path = "/v1/resources";
     let ask = Ask { method, path, token: ADMIN_TOKEN, kind: YAML, body, pace: Pace::Swift };
     let Some(answer) = client::send(admin(node), &ask, PATIENCE).await else {
-        return Err(format!("node-{node} does not answer"));
+        return Err(format!("node-{node} did not respond"));
     };
     let revision = answer.json()["revision"].as_u64().filter(|_| answer.status == 200);
-    revision.ok_or_else(|| format!("node-{node} says {}: {}", answer.status, answer.text()))
+    revision.ok_or_else(|| format!("node-{node} returned {}: {}", answer.status, answer.text()))
 }

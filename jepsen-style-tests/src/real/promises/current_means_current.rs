@@ -1,13 +1,13 @@
-//! Answers that are promised to be current are linearizable: there is one order of all reads and writes that explains every answer
-//! and in which nothing comes before what had ended when it began.
+//! The property "current means current": writes and current reads are linearizable. One order of all operations must
+//! explain every result and respect real time.
 //!
-//! Each write of the configuration makes a new revision, and both reads and writes tell theirs. So the order is known, and it
-//! exists if no operation tells less than one that ended before it began, nor a write the same. What the ledger has grows likewise,
-//! by writes that nobody waits for.
+//! Each configuration write creates a new revision, and both reads and writes return theirs, so the order is known. It
+//! is valid if no operation returns a lower value than one that ended before it started, and no write returns the same
+//! value. The ledger's total also only grows, but through asynchronous writes.
 
 use crate::real::history::{About, History};
 
-/// A read or a write that was answered.
+/// A read or write that got a response.
 #[derive(Clone, Copy, Debug)]
 struct Operation {
     from_ms: u64,
@@ -16,7 +16,7 @@ struct Operation {
     writes: bool,
 }
 
-/// Every answer that is older than it may be.
+/// Lists the operations that returned a stale value.
 pub fn check(history: &History) -> Vec<String> {
     let read = |about| {
         let of = history.reads.iter().filter(move |read| read.about == about);
@@ -28,12 +28,12 @@ pub fn check(history: &History) -> Vec<String> {
         })
     };
     let written = history.changes.iter().filter_map(|change| {
-        // The first one was there before.
+        // Revision 0 is the initial limit, not a write.
         let value = change.revision.filter(|revision| *revision > 0)?;
         Some(Operation { from_ms: change.from_ms, until_ms: change.until_ms, value, writes: true })
     });
     let mut wrong = late("revision", read(About::Revision).chain(written).collect());
-    // A stale answer may be of any time before its end, but not of a future that never came.
+    // A replica read may be arbitrarily stale, but later current reads must not return less.
     let stale = read(About::Replica).map(|one| Operation { from_ms: 0, ..one });
     wrong.extend(late("ledger", read(About::Ledger).chain(stale).collect()));
     wrong
@@ -55,7 +55,7 @@ fn late(about: &str, all: Vec<Operation>) -> Vec<String> {
         if let Some(before) = newest.filter(is_late) {
             let (from_ms, until_ms) = (one.from_ms, before.until_ms);
             wrong.push(format!(
-                "{about}: {} was told at {from_ms} ms, and {} at {until_ms} ms already",
+                "{about}: got {} at {from_ms} ms, but {} had been returned at {until_ms} ms",
                 one.value, before.value
             ));
         }
@@ -68,21 +68,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_order_has_to_explain_every_answer() {
+    fn one_order_must_explain_every_result() {
         let read = |from_ms, until_ms, value| Operation { from_ms, until_ms, value, writes: false };
         let write = |from_ms, until_ms, value| Operation { from_ms, until_ms, value, writes: true };
         #[rustfmt::skip]
         let cases = [
-            (vec![write(0, 10, 2), read(20, 30, 2), write(40, 50, 3)],  0, "one after the other"),
-            (vec![write(0, 10, 2), read(20, 30, 1)],                    1, "it was written before"),
-            (vec![write(0, 25, 2), read(20, 30, 1)],                    0, "it was written meanwhile"),
-            (vec![read(0, 10, 5), read(20, 30, 4)],                     1, "somebody had seen it"),
-            (vec![read(0, 10, 5), read(5, 30, 4)],                      0, "at once, either may be first"),
-            (vec![write(0, 10, 2), write(20, 30, 2)],                   1, "one of them was not written"),
-            (vec![read(0, 10, 2), read(11, 20, 1), read(21, 30, 1)],    2, "both"),
+            (vec![write(0, 10, 2), read(20, 30, 2), write(40, 50, 3)],  0, "sequential operations"),
+            (vec![write(0, 10, 2), read(20, 30, 1)],                    1, "a read misses an earlier write"),
+            (vec![write(0, 25, 2), read(20, 30, 1)],                    0, "the write is concurrent"),
+            (vec![read(0, 10, 5), read(20, 30, 4)],                     1, "an earlier read saw more"),
+            (vec![read(0, 10, 5), read(5, 30, 4)],                      0, "concurrent reads have any order"),
+            (vec![write(0, 10, 2), write(20, 30, 2)],                   1, "two writes share a revision"),
+            (vec![read(0, 10, 2), read(11, 20, 1), read(21, 30, 1)],    2, "both later reads are stale"),
         ];
         for (all, found, why) in cases {
-            assert_eq!(late("it", all).len(), found, "{why}");
+            assert_eq!(late("value", all).len(), found, "{why}");
         }
     }
 }

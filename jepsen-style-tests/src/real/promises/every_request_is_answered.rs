@@ -1,11 +1,12 @@
-//! Whoever reaches a running node gets an answer, if only that there is none: no connection breaks, and nobody waits for over 15 s.
+//! A running node responds to every request, if only with an error. No connection breaks, and no client waits over 15
+//! s.
 
 use crate::real::history::{End, History};
 
-/// A killed process takes so long to serve again; one whose disk was full starts itself anew.
+/// The time that a node may need to serve again after it was killed, or restarted itself because of a full disk.
 const BACK_MS: u64 = 15_000;
 
-/// Every request that was not.
+/// Lists the requests that got no response.
 pub fn check(history: &History) -> Vec<String> {
     let lost = history.requests.iter().filter(|one| {
         one.end == End::Lost && !history.is_stopped(one.node, (one.from_ms, one.until_ms), BACK_MS)
@@ -20,12 +21,12 @@ mod tests {
     use crate::real::promises::examples::request;
 
     #[test]
-    fn only_a_node_that_is_gone_may_be_silent() {
+    fn only_a_stopped_node_may_fail_to_respond() {
         let struck =
             |stops| Struck { from_ms: 1_000, until_ms: 2_000, nodes: vec![0], stops, ..Struck::default() };
         for (at_ms, end, stops, found) in [
             (1_500, End::Lost, true, 0),
-            (950, End::Lost, true, 0), // It was under way.
+            (950, End::Lost, true, 0), // In flight when the node stopped.
             (1_500, End::Lost, false, 1),
             (500, End::Lost, true, 1),
             (30_000, End::Lost, true, 1),

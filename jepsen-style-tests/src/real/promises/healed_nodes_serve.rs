@@ -1,11 +1,11 @@
-//! Once a fault is mended, every node serves again within 15 s, by itself, and goes on with it. Looked at wherever no other fault
-//! came sooner, with the budget that has no end.
+//! After a fault is repaired, every node serves again within 15 s without intervention, and keeps serving. This is
+//! checked with the ample budget, and only if no other fault starts within that time.
 
 use crate::real::history::{Budget, End, History, Struck};
 
 const WITHIN_MS: u64 = 15_000;
 
-/// Every node that did not, after each fault.
+/// Lists the nodes that did not recover from a fault.
 pub fn check(history: &History) -> Vec<String> {
     let mut wrong = Vec::new();
     for healed in &history.faults {
@@ -31,7 +31,7 @@ pub fn check(history: &History) -> Vec<String> {
     wrong
 }
 
-/// When the calm after a fault ends. None: another one was still there.
+/// The end of the fault-free period after a fault, or `None` if another fault was still active.
 fn next(history: &History, healed: &Struck) -> Option<u64> {
     let mut later = history.faults.iter().filter(|other| other.until_ms > healed.until_ms);
     let next_ms = later.clone().map(|other| other.from_ms).min().unwrap_or(history.lasted_ms);
@@ -44,13 +44,13 @@ mod tests {
     use crate::real::promises::examples::request;
 
     #[test]
-    fn a_node_has_fifteen_seconds() {
+    fn a_node_must_recover_within_fifteen_seconds() {
         let struck = Struck { until_ms: 10_000, nodes: vec![0], ..Struck::default() };
         let (good, bad) = (End::Served(20), End::Failed(503));
         for (ends, found) in [
             (vec![(11_000, bad), (24_000, good), (26_000, good)], 0),
             (vec![(9_000, good), (11_000, bad), (26_000, good)], 1), // Too late.
-            (vec![(11_000, good), (26_000, bad)], 1),                // Not for good.
+            (vec![(11_000, good), (26_000, bad)], 1),                // Failed again.
             (vec![], 1),
         ] {
             let requests = ends.iter().map(|(at_ms, end)| request(*at_ms, Budget::Ample, *end)).collect();

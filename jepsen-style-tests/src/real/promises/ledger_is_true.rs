@@ -1,15 +1,16 @@
-//! Where clients got whole answers to all that reached the provider, the ledger has each request once, with the provider's own
-//! count of tokens. What a killed node had not noted yet may count as the most that it can have been. Elsewhere, what clients got
-//! whole is in the ledger, and nothing is there twice. Of what a node served in the seconds before it lost data, some may be missing.
+//! The property "the ledger is true". If every request that reached the provider got a complete response, the ledger
+//! has each request once, with the provider's token count. Requests that a killed node had not recorded may count at
+//! their maximum cost. Otherwise, the ledger has at least the complete responses, and nothing twice. Requests served in
+//! the seconds before a node lost data may be missing.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::real::history::{End, History, Request};
 
-/// A node tells the others what was spent within this time.
+/// A node reports its usage to the cluster within this time.
 const TOLD_MS: u64 = 5_000;
 
-/// Every model of which the ledger says something else.
+/// Lists the models whose ledger entries are wrong.
 pub fn check(history: &History) -> Vec<String> {
     let mut whole: BTreeMap<&str, (u64, u64)> = BTreeMap::new();
     for request in &history.requests {
@@ -22,7 +23,7 @@ pub fn check(history: &History) -> Vec<String> {
     let mut wrong = Vec::new();
     for (model, booked) in history.ledger.iter().filter(|(model, _)| !history.truth.contains_key(*model)) {
         if booked.requests > booked.estimated_requests {
-            wrong.push(format!("{model}: the provider never heard of it, {booked:?}"));
+            wrong.push(format!("{model}: in the ledger but unknown to the provider: {booked:?}"));
         }
     }
     for (model, truth) in &history.truth {
@@ -39,13 +40,13 @@ pub fn check(history: &History) -> Vec<String> {
         };
         if !is_true {
             wrong
-                .push(format!("{model}: {requests} whole answers of {tokens} tokens, {truth:?}, {booked:?}"));
+                .push(format!("{model}: {requests} full responses, {tokens} tokens, {truth:?}, {booked:?}"));
         }
     }
     wrong
 }
 
-/// Models of which only a node knew that lost its data.
+/// The models whose usage may have been known only to a node that lost data.
 fn lost(history: &History) -> BTreeSet<&str> {
     let lost: Vec<_> = history.faults.iter().filter(|fault| fault.lost_data).collect();
     let is_lost = |one: &&Request| {
@@ -64,7 +65,7 @@ mod tests {
     use crate::real::promises::examples::request;
 
     #[test]
-    fn each_whole_answer_is_booked_once() {
+    fn each_complete_response_is_recorded_once() {
         let booked = |requests, tokens, unknown_tokens| Booked {
             requests,
             tokens,
@@ -75,15 +76,15 @@ mod tests {
         let served = request(0, Budget::Ample, End::Served(20));
         #[rustfmt::skip]
         let cases = [
-            // asked  ledger              true   why
-            (2, booked(2, 40, 0),   true),  // as it was
+            // sent, ledger, correct, reason
+            (2, booked(2, 40, 0),   true),  // an exact match
             (2, booked(1, 20, 0),   false), // one is missing
-            (2, booked(3, 60, 0),   false), // one is there twice
-            (2, booked(2, 41, 0),   false), // a token too many
-            (2, booked(2, 45, 25),  true),  // a node died, and what it did not note counts in full
-            (2, booked(2, 35, 20),  false), // in full is never less
-            (3, booked(2, 40, 0),   true),  // one was cut off: who knows
-            (3, booked(1, 20, 0),   false), // but these were whole
+            (2, booked(3, 60, 0),   false), // one is recorded twice
+            (2, booked(2, 41, 0),   false), // one token too many
+            (2, booked(2, 45, 25),  true),  // a node died, so an unrecorded request counts at its maximum
+            (2, booked(2, 35, 20),  false), // the maximum is never below the actual usage
+            (3, booked(2, 40, 0),   true),  // an interrupted request may be missing
+            (3, booked(1, 20, 0),   false), // but a complete one may not
         ];
         for (asked, ledger, is_true) in cases {
             let model = served.model.clone();

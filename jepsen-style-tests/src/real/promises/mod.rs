@@ -1,4 +1,4 @@
-//! What real nodes promise whatever happens to them, one promise a file. Each looks at a whole history and names what it finds.
+//! The properties that real nodes must satisfy under any fault, one per file. Each checks a complete history.
 
 pub mod current_means_current;
 pub mod every_request_is_answered;
@@ -12,16 +12,16 @@ pub mod what_is_ended_ends;
 
 use super::history::History;
 
-/// A promise, and how it is looked at.
+/// A property and its checker.
 #[derive(Clone, Copy, Debug)]
 pub struct Promise {
-    /// In a few words.
+    /// The name that is printed in results.
     pub name: &'static str,
-    /// Every place where it is broken, for people to read.
+    /// Returns a description of each violation.
     pub check: fn(&History) -> Vec<String>,
 }
 
-/// All of them.
+/// All properties.
 pub const PROMISES: [Promise; 9] = [
     Promise { name: "nothing is overspent", check: nothing_overspent::check },
     Promise { name: "the ledger is true", check: ledger_is_true::check },
@@ -38,7 +38,7 @@ pub const PROMISES: [Promise; 9] = [
 pub(super) mod examples {
     use crate::real::history::{Budget, End, Request};
 
-    /// A request of the first node that took 100 ms.
+    /// A request to node 0 that took 100 ms.
     pub(in crate::real) fn request(from_ms: u64, budget: Budget, end: End) -> Request {
         let model = format!("{}.0.0", budget.name());
         Request { from_ms, until_ms: from_ms + 100, node: 0, budget, by_guest: false, model, end }

@@ -1,8 +1,8 @@
-//! No log has a key of a client or of the provider, nor a token that lets somebody in.
+//! No log contains a client key, the provider key, the admin token or the join token.
 
 use crate::real::history::History;
 
-/// Every line that has one.
+/// Lists the log lines that contain a secret.
 pub fn check(history: &History) -> Vec<String> {
     history.secrets.clone()
 }

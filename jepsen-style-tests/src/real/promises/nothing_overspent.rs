@@ -1,6 +1,5 @@
-//! What the provider produced for a strict budget is never more than the highest limit that somebody had asked for by then; for a
-//! bounded one, never more than that and its stated amount for each run of a node; and for the budget of a minute, never more than
-//! its limit in any minute.
+//! The provider's token count for a strict budget never exceeds the highest limit submitted so far. A bounded budget
+//! may exceed its limit by the per-node allowance for each run of a node. The per-minute budget holds in every minute.
 
 use std::collections::BTreeMap;
 
@@ -8,10 +7,11 @@ use crate::real::history::{Budget, End, History, Spending};
 use crate::real::load::{BOUNDED_LIMIT, BRIEF_LIMIT, INNER_LIMIT, PER_NODE};
 
 const MINUTE_MS: u64 = 60_000;
-/// A node knows when a window ends to within the time that the leader takes to answer: so long, the one before may still pay.
+/// The previous window may still pay for this long, because a node knows the window's end only to within the leader's
+/// response time.
 const BORDER_MS: u64 = 1_000;
 
-/// Where it was more.
+/// Lists the cases of overspending.
 pub fn check(history: &History) -> Vec<String> {
     let produced = |budget: Budget| {
         let of = history.truth.iter().filter(|(model, _)| budget.pays(model));
@@ -23,37 +23,37 @@ pub fn check(history: &History) -> Vec<String> {
     {
         let tokens = produced(budget);
         if tokens > limit {
-            wrong.push(format!("{}: {tokens} tokens of {limit} were spent", budget.name()));
+            wrong.push(format!("{}: spent {tokens} tokens, limit {limit}", budget.name()));
         }
     }
     wrong.extend(minutes(history));
     wrong
 }
 
-/// The scarce budget, whose limit grows.
+/// Checks the scarce budget, whose limit grows.
 fn growing(history: &History, in_the_end: u64) -> Vec<String> {
     let last = Spending { at_ms: u64::MAX, tokens: in_the_end };
     let over = history.spendings.iter().chain([&last]).filter_map(|spending| {
         let known = history.changes.iter().filter(|change| change.from_ms <= spending.at_ms);
         let limit = known.map(|change| change.limit).max().unwrap_or(0);
         let when = if spending.at_ms == u64::MAX {
-            "in the end".to_owned()
+            "at the end".to_owned()
         } else {
             format!("at {} ms", spending.at_ms)
         };
-        (spending.tokens > limit).then(|| format!("{when} {} tokens of {limit} were spent", spending.tokens))
+        (spending.tokens > limit).then(|| format!("{when}: spent {} tokens, limit {limit}", spending.tokens))
     });
     over.collect()
 }
 
-/// How many times nodes were started, at most.
+/// An upper bound on the number of node starts.
 fn runs(history: &History) -> u64 {
     let again: usize = history.faults.iter().filter(|fault| fault.stops).map(|fault| fault.nodes.len()).sum();
-    // One that is replaced starts twice.
+    // A node that is replaced starts twice.
     (history.nodes + 2 * again) as u64
 }
 
-/// What began and ended in a minute was paid for in it.
+/// Checks the per-minute budget, counting only requests that started and ended within one minute.
 fn minutes(history: &History) -> Vec<String> {
     let mut spent: BTreeMap<u64, u64> = BTreeMap::new();
     let minute = |at_ms: u64| (history.began_ms + at_ms) / MINUTE_MS;
@@ -68,7 +68,7 @@ fn minutes(history: &History) -> Vec<String> {
     let first = minute(0);
     let over = spent.into_iter().filter(|(_, tokens)| *tokens > BRIEF_LIMIT);
     over.map(|(minute, tokens)| {
-        format!("brief: {tokens} tokens of {BRIEF_LIMIT} were spent in minute {}", minute - first)
+        format!("brief: spent {tokens} tokens in minute {}, limit {BRIEF_LIMIT}", minute - first)
     })
     .collect()
 }
@@ -80,19 +80,19 @@ mod tests {
     use crate::real::promises::examples::request;
 
     #[test]
-    fn a_limit_counts_from_when_it_was_asked_for() {
+    fn a_limit_applies_from_when_it_was_submitted() {
         let change = |from_ms, limit| Change { from_ms, limit, ..Change::default() };
         let mut history = History { changes: vec![change(0, 100), change(1_000, 200)], ..History::default() };
         history.spendings =
             vec![Spending { at_ms: 900, tokens: 100 }, Spending { at_ms: 1_100, tokens: 200 }];
         assert_eq!(check(&history), Vec::<String>::new());
         history.spendings[0].tokens = 101;
-        assert_eq!(check(&history), ["at 900 ms 101 tokens of 100 were spent"]);
+        assert_eq!(check(&history), ["at 900 ms: spent 101 tokens, limit 100"]);
         history.spendings.clear();
         history.truth.insert("ample.0.0".to_owned(), Produced { requests: 9, tokens: 900 });
         assert_eq!(check(&history), Vec::<String>::new());
         history.truth.insert("inner.0.0".to_owned(), Produced { requests: 9, tokens: 201 });
-        assert_eq!(check(&history), ["in the end 201 tokens of 200 were spent"]);
+        assert_eq!(check(&history), ["at the end: spent 201 tokens, limit 200"]);
     }
 
     #[test]

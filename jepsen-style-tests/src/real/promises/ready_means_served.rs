@@ -1,19 +1,20 @@
-//! `/readyz` does not go on saying 200 for over 5 s and five round trips while the node answers no request of the strict budget. That the budget is
-//! spent is an answer. A node that stands still or is gone says nothing, so its time begins anew.
+//! The property "ready means served": `/readyz` does not return 200 for more than 5 s plus five round trips while the
+//! node answers no request for the strict budget. A refusal for an exhausted budget counts as an answer. A failed probe
+//! of a paused or stopped node resets the timer.
 //!
-//! And `/healthz` does not ask for a new start of a node that serves.
+//! Also, `/healthz` does not request a restart of a node that is serving.
 
 use crate::real::history::{Budget, End, History, Probe, Request};
 
 const WITHIN_MS: u64 = 5_000;
 const SICK_MS: u64 = 1_000;
 
-/// Every node that did, once for each time that it began.
+/// Lists each period in which a node's probes were wrong.
 pub fn check(history: &History) -> Vec<String> {
     (0..history.nodes).flat_map(|node| of_node(history, node)).chain(sick(history)).collect()
 }
 
-/// Every time that a node asked for a new start, and had just served without one.
+/// Lists the probes that requested a restart although the node served a request right afterwards, without restarting.
 fn sick(history: &History) -> impl Iterator<Item = String> {
     let served_soon = |probe: &&Probe| {
         history.requests.iter().any(|one| {
@@ -24,11 +25,11 @@ fn sick(history: &History) -> impl Iterator<Item = String> {
     let stays =
         |probe: &&Probe| !history.is_stopped(probe.node, (probe.at_ms, probe.at_ms + SICK_MS), 15_000);
     let wrong = history.probes.iter().filter(|probe| probe.sick).filter(stays).filter(served_soon);
-    wrong.map(|probe| format!("node-{} asked for a new start at {} ms and served", probe.node, probe.at_ms))
+    wrong.map(|probe| format!("node-{} failed /healthz at {} ms but was serving", probe.node, probe.at_ms))
 }
 
 fn of_node(history: &History, node: usize) -> Vec<String> {
-    // A region with a quota of its own stays ready when it is cut off, also once its part of one budget is used up.
+    // A region with a regional group stays ready when it is cut off, even after its share of one budget is exhausted.
     let has_group = history.distance_ms > 0 && (node % 3..history.nodes).step_by(3).count() >= 3;
     let strict = |one: &&Request| {
         one.node == node && (one.budget == Budget::Scarce || has_group && one.budget == Budget::Ample)
@@ -40,7 +41,7 @@ fn of_node(history: &History, node: usize) -> Vec<String> {
             (since_ms, is_told) = (probe.ready.then_some(probe.at_ms), false);
             continue;
         };
-        // One that waits and is answered in the end is not forgotten.
+        // A request that was still waiting at the probe counts if it was answered later.
         let is_answered =
             |one: &Request| one.is_answered() && one.from_ms <= probe.at_ms && from_ms <= one.until_ms;
         let has_ended = |one: &Request| (from_ms..=probe.at_ms).contains(&one.until_ms);
@@ -50,10 +51,10 @@ fn of_node(history: &History, node: usize) -> Vec<String> {
             && asked.iter().any(|one| has_ended(one))
         {
             if is_told {
-                wrong.pop(); // It went on for longer.
+                wrong.pop(); // Replace the earlier report of the same period.
             }
             let until_ms = probe.at_ms;
-            wrong.push(format!("node-{node} was ready from {from_ms} to {until_ms} ms and answered nothing"));
+            wrong.push(format!("node-{node} was ready from {from_ms} to {until_ms} ms but answered nothing"));
             is_told = true;
         }
     }
@@ -65,7 +66,7 @@ mod tests {
     use super::*;
     use crate::real::promises::examples::request;
 
-    /// Requests each 500 ms for 8 s that end so, and probes between them.
+    /// Counts the violations in 8 s of requests, one every 500 ms, with probes between them.
     fn found(end: impl Fn(u64) -> End, ready: impl Fn(u64) -> bool) -> usize {
         let times = || (0..16).map(|number| number * 500);
         let requests = times().map(|at_ms| request(at_ms, Budget::Scarce, end(at_ms))).collect();
@@ -76,11 +77,11 @@ mod tests {
     }
 
     #[test]
-    fn five_seconds_are_enough_to_notice() {
+    fn a_failing_node_must_report_unready_within_five_seconds() {
         assert_eq!(found(|_| End::Failed(503), |_| true), 1);
-        assert_eq!(found(|_| End::Failed(503), |at_ms| at_ms < 4_000), 0, "it noticed");
-        assert_eq!(found(|_| End::Failed(503), |at_ms| at_ms != 4_000), 0, "it was not ready in between");
-        assert_eq!(found(|_| End::Refused, |_| true), 0, "spent is an answer");
+        assert_eq!(found(|_| End::Failed(503), |at_ms| at_ms < 4_000), 0, "unready in time");
+        assert_eq!(found(|_| End::Failed(503), |at_ms| at_ms != 4_000), 0, "the timer was reset");
+        assert_eq!(found(|_| End::Refused, |_| true), 0, "a refusal is an answer");
         assert_eq!(found(|at_ms| if at_ms == 4_000 { End::Served(1) } else { End::Lost }, |_| true), 0);
     }
 }

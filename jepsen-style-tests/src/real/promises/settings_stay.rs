@@ -1,9 +1,9 @@
-//! In the end every node knows the last limit that was acknowledged, or one that was not: such a change may still have happened,
-//! at any time.
+//! The property "acknowledged settings stay": at the end, all nodes have the same limit. It is either the last
+//! acknowledged one or an unacknowledged one, which may have taken effect at any time.
 
 use crate::real::history::History;
 
-/// Every node that knows another one.
+/// Lists the nodes that have another limit.
 pub fn check(history: &History) -> Vec<String> {
     let last = history.changes.iter().rfind(|change| change.revision.is_some()).map(|change| change.limit);
     let open = history.changes.iter().filter(|change| change.revision.is_none()).map(|change| change.limit);
@@ -15,11 +15,11 @@ pub fn check(history: &History) -> Vec<String> {
             Some(limit) => {
                 wrong.push(format!("node-{node} has the limit {limit}, expected one of {possible:?}"));
             }
-            None => wrong.push(format!("node-{node} did not tell its limit")),
+            None => wrong.push(format!("node-{node} did not report its limit")),
         }
     }
     if wrong.is_empty() && history.limits.windows(2).any(|two| two[0] != two[1]) {
-        wrong.push(format!("nodes differ: {:?}", history.limits));
+        wrong.push(format!("nodes have different limits: {:?}", history.limits));
     }
     wrong
 }
@@ -30,13 +30,13 @@ mod tests {
     use crate::real::history::Change;
 
     #[test]
-    fn only_what_was_not_acknowledged_may_be_either_way() {
+    fn only_unacknowledged_changes_are_uncertain() {
         let change = |limit, revision| Change { from_ms: limit, until_ms: limit, limit, revision };
         let changes = vec![change(1, Some(1)), change(2, None), change(3, Some(2)), change(4, None)];
         for (limits, stays) in [
             ([Some(3), Some(3)], true),
-            ([Some(4), Some(4)], true),  // It happened, though nobody said so.
-            ([Some(2), Some(2)], true),  // It happened late.
+            ([Some(4), Some(4)], true),  // Applied without an acknowledgement.
+            ([Some(2), Some(2)], true),  // Applied late.
             ([Some(1), Some(1)], false), // 3 is lost.
             ([Some(3), Some(4)], false),
             ([Some(3), None], false),

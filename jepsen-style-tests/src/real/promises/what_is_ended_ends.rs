@@ -1,12 +1,12 @@
-//! A key that was taken away, and a limit that was lowered, count everywhere 30 s after that was acknowledged, also on nodes that
-//! were cut off: leases are valid for so long. A request that had begun before goes on.
+//! The property "what is ended ends": a revoked key or lowered limit takes effect on every node within 30 s of its
+//! acknowledgement, even across a partition, because leases expire after 30 s. In-flight requests may finish.
 
 use crate::real::history::{Budget, End, History, Request, Switch, Switched};
 
-/// Leases are valid for 30 s; a request may have waited for a moment.
+/// The lease validity of 30 s, plus the time that a request may wait for admission.
 const WITHIN_MS: u64 = 32_000;
 
-/// Every request that was served all the same.
+/// Lists the requests that were served after the deadline.
 pub fn check(history: &History) -> Vec<String> {
     [Switched::Key, Switched::Limit].into_iter().flat_map(|what| of(history, what)).collect()
 }
@@ -19,7 +19,7 @@ fn of(history: &History, what: Switched) -> Vec<String> {
         Switched::Limit => request.budget == Budget::Swing,
     };
     let served = history.requests.iter().filter(pays).filter(|one| matches!(one.end, End::Served(_)));
-    // What was sent to a node that stood still, and never answered, may be done when that node goes on.
+    // An unacknowledged change that was sent to a paused node may take effect when the node resumes.
     let may_be_undone = |off: &Switch| {
         let mut open =
             switches.iter().filter(|on| on.on && on.acknowledged_ms.is_none() && on.from_ms < off.from_ms);
@@ -31,7 +31,7 @@ fn of(history: &History, what: Switched) -> Vec<String> {
         })
     };
     let is_ended = |one: &&Request| {
-        // The last word of which anything is known when it began.
+        // The last change that was sent before the request ended.
         let last = switches.iter().take_while(|switch| switch.from_ms <= one.until_ms).last();
         let ended_ms = last
             .filter(|switch| !switch.on && !may_be_undone(switch))
@@ -48,7 +48,7 @@ mod tests {
     use crate::real::promises::examples::request;
 
     #[test]
-    fn half_a_minute_is_enough() {
+    fn a_revocation_must_apply_within_thirty_seconds() {
         let switch =
             |from_ms, acknowledged_ms, on| Switch { from_ms, acknowledged_ms, what: Switched::Limit, on };
         let off = switch(10_000, Some(11_000), false);
@@ -57,7 +57,7 @@ mod tests {
             (vec![off.clone()], 40_000, 0),
             (vec![off.clone()], 50_000, 1),
             (vec![off.clone(), switch(49_000, Some(50_000), true)], 50_000, 0),
-            (vec![off.clone(), switch(49_000, None, true)], 50_000, 0), // It may have happened.
+            (vec![off.clone(), switch(49_000, None, true)], 50_000, 0), // May have been applied.
             (vec![switch(10_000, None, false)], 50_000, 0),
         ] {
             let requests = vec![request(at_ms, Budget::Swing, End::Served(20))];

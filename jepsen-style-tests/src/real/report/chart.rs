@@ -1,23 +1,23 @@
-//! The time line of a run: for each node its faults, its leadership and its requests, and a budget burning down.
+//! Draws the timeline of a run as SVG: each node's faults, leadership and requests, and the spend of the scarce budget.
 
 use std::fmt::Write as _;
 
 use super::{Counts, count, escaped};
 use crate::real::history::{History, Leader, Struck};
 
-/// A second is so wide, and a node's row so high.
+/// The width of one second and the height of a node's bars, in pixels.
 const WIDE: u64 = 12;
 const HIGH: u64 = 60;
-/// Above a node's row, for its faults: so many lines of names.
+/// The number of lines for fault labels above a node's bars.
 const NAMES: u64 = 3;
 const NAME: u64 = 12;
 const GAP: u64 = NAMES * NAME + 6;
 const ROW: u64 = HIGH + GAP;
-/// Left of the first second, for names.
+/// The left margin, for row labels.
 const LEFT: u64 = 60;
-/// The budget's row.
+/// The height of the budget's row.
 const BUDGET: u64 = 140;
-/// Below all, for the time.
+/// The height of the time axis.
 const FOOT: u64 = 30;
 
 pub(super) fn draw(page: &mut String, history: &History) {
@@ -42,7 +42,7 @@ fn at(ms: u64) -> u64 {
     LEFT + ms * WIDE / 1_000
 }
 
-/// Names of faults that follow each other closely stand below each other.
+/// Draws a node's faults. Consecutive labels go on different lines so that they do not overlap.
 fn faults(page: &mut String, history: &History, node: usize, top: u64) {
     let of_node: Vec<&Struck> = history.faults.iter().filter(|fault| fault.nodes.contains(&node)).collect();
     for (line, fault) in (0..NAMES).cycle().zip(of_node) {
@@ -58,7 +58,7 @@ fn faults(page: &mut String, history: &History, node: usize, top: u64) {
     }
 }
 
-/// A green line below the seconds in which anybody took this node for the leader.
+/// Draws a green line under the seconds in which this node was reported as the leader.
 fn leads(page: &mut String, history: &History, node: usize, bottom: u64) {
     let mut told: Vec<(u64, u64)> = history
         .leaders
@@ -76,7 +76,7 @@ fn leads(page: &mut String, history: &History, node: usize, bottom: u64) {
     }
 }
 
-/// Nobody had told of a later term before.
+/// Whether no higher term had been reported by the time of this sample.
 fn is_latest(history: &History, leader: &Leader) -> bool {
     let before = history.leaders.iter().take_while(|other| other.at_ms <= leader.at_ms);
     before.map(|other| other.term).max() <= Some(leader.term)
@@ -102,7 +102,7 @@ fn requests(page: &mut String, history: &History, node: usize, bottom: u64) {
     page.push('\n');
 }
 
-/// What was spent of the scarce budget, and the highest limit that somebody had asked for.
+/// Draws the scarce budget's spend and its submitted limits.
 fn burning(page: &mut String, history: &History, bottom: u64) {
     let most = history.changes.iter().map(|change| change.limit).max().unwrap_or(1).max(1);
     let high = |tokens: u64| bottom - (tokens * (BUDGET - GAP) / most).min(bottom);

@@ -1,5 +1,5 @@
-//! The page of a run: what became of each promise, and the run on a time line (`chart`). One file without scripts and without
-//! parts from elsewhere.
+//! The HTML report of a run: the result of each property, and a timeline (`chart`). It is a single file without scripts
+//! or external resources.
 
 mod chart;
 
@@ -27,10 +27,10 @@ const HEAD: &str = "<!doctype html>
 <body>
 ";
 
-/// Requests of one node and second: served, refused, failed.
+/// Request counts: served, refused, failed.
 type Counts = [u64; 3];
 
-/// How many requests ended how, in a line.
+/// A text summary of request outcomes, limit changes, elections and resource usage.
 pub(super) fn summary(history: &History) -> String {
     let [served, refused, failed] = count(history, |_, _| true);
     let acknowledged = history.changes.iter().filter(|change| change.revision.is_some()).count();
@@ -43,11 +43,11 @@ pub(super) fn summary(history: &History) -> String {
     let (memory, data) = (by_minute(|one| one.memory_kib), by_minute(|one| one.data_kib));
     format!(
         "{served} requests served, {refused} refused, {failed} failed; {acknowledged} of {changes} settings acknowledged; \
-         {elections} new leaders.\nMiB a node, minute by minute: memory [{memory}], data [{data}]"
+         {elections} new leaders.\nMax MiB per node, by minute: memory [{memory}], data [{data}]"
     )
 }
 
-/// All of it. `verdicts` are the promises by name, with every place where one is broken.
+/// Renders the report. `verdicts` has each property's name and violations; `command` reproduces the run.
 pub(super) fn page(
     history: &History,
     verdicts: &[(&'static str, Vec<String>)],
@@ -70,8 +70,8 @@ pub(super) fn page(
         page.push_str("</li>\n");
     }
     page.push_str(
-        "</ul>\n<p>Requests a second: <b class=\"served\">served</b>, <b class=\"refused\">refused</b> for a spent budget or a revoked key, \
-         <b class=\"failed\">failed</b>. Grey: a fault. <b class=\"leader\">Green</b>: leads. Below: what was spent of the scarce \
+        "</ul>\n<p>Requests per second: <b class=\"served\">served</b>, <b class=\"refused\">refused</b> (exhausted budget or revoked key), \
+         <b class=\"failed\">failed</b>. Grey: a fault. <b class=\"leader\">Green</b>: the leader. Bottom row: spend of the scarce \
          budget, and its limit.</p>\n",
     );
     chart::draw(&mut page, history);
@@ -79,7 +79,7 @@ pub(super) fn page(
     page
 }
 
-/// Of the requests whose node and end fit.
+/// Counts the requests whose node and end time match `filter`.
 fn count(history: &History, fits: impl Fn(usize, u64) -> bool) -> Counts {
     let mut counts = Counts::default();
     for request in history.requests.iter().filter(|request| fits(request.node, request.until_ms)) {
@@ -105,7 +105,7 @@ mod tests {
     use crate::real::promises::examples::request;
 
     #[test]
-    fn the_page_has_what_happened() {
+    fn the_report_shows_the_history() {
         let what = "killed".to_owned();
         let faults =
             vec![Struck { from_ms: 1_000, until_ms: 2_000, what, nodes: vec![0], ..Struck::default() }];

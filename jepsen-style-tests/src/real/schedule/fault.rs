@@ -1,35 +1,35 @@
-//! What can happen to nodes, by name, and what a seed makes of a name.
+//! The kinds of fault, and how a concrete fault is drawn from a seed.
 
 use std::fmt;
 
 use crate::sim::dice::Dice;
 
-/// What may be asked for.
+/// A kind of fault that `--faults` can select.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// Nodes that don't hear each other. Clients and the provider reach all of them.
+    /// A network partition between nodes. Clients and the provider still reach every node.
     Partition,
-    /// `kill -9`, and a new start with the same data.
+    /// `kill -9`, then a restart with the same data.
     Kill,
-    /// A process that stands still, and goes on.
+    /// A process is suspended and later resumed.
     Pause,
-    /// All nodes are stopped and started in turn, as an operator does it.
+    /// A rolling restart of all nodes.
     Restart,
-    /// Wall clocks that jump, and jump back.
+    /// A wall clock jumps and is later restored.
     Clock,
-    /// Lines that are far, uneven and lossy.
+    /// Latency, jitter and packet loss.
     Link,
-    /// Disks that are full, or fail.
+    /// Full or failing disks.
     Disk,
-    /// Files that lost their end while their node was down.
+    /// A file is truncated while its node is down.
     Torn,
-    /// Nodes that leave the cluster for good, and new ones.
+    /// A node leaves the cluster permanently, and a new one joins.
     Members,
-    /// Nodes of an older version that are replaced by newer ones, one after the other.
+    /// A rolling upgrade from an older version.
     Upgrade,
 }
 
-/// Every kind, by the name that it is asked for.
+/// Every kind with its command-line name.
 pub const KINDS: [(&str, Kind); 10] = [
     ("partition", Kind::Partition),
     ("kill", Kind::Kill),
@@ -43,87 +43,87 @@ pub const KINDS: [(&str, Kind); 10] = [
     ("upgrade", Kind::Upgrade),
 ];
 
-/// To whom it happens. Who leads is known only when it happens.
+/// The node that a fault affects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Whom {
-    /// Whoever leads then.
+    /// The node that is the leader when the fault starts.
     Leader,
-    /// The node of this place.
+    /// The node with this index.
     Node(usize),
 }
 
-/// A part of a node's data.
+/// A kind of file in a node's data directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Part {
-    /// What consensus has written.
+    /// The Raft log.
     Log,
-    /// What requests spent.
+    /// The journal of reservations and settlements.
     Journal,
-    /// A copy of the cluster's state.
+    /// A Raft snapshot.
     Snapshot,
 }
 
-/// How a line is.
+/// The latency and loss of a network link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Line {
-    /// One way.
+    /// The one-way delay.
     pub delay_ms: u64,
-    /// Up to so much more, for each packet.
+    /// The maximum additional delay of each packet.
     pub jitter_ms: u64,
-    /// Of a thousand packets.
+    /// Lost packets per thousand.
     pub lost: u64,
 }
 
-/// Who does not hear whom.
+/// The topology of a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Cut {
-    /// These nodes and the others don't hear each other.
+    /// These nodes are cut off from the others.
     Halves(Vec<usize>),
-    /// One neither hears the others nor is heard.
+    /// One node is cut off in both directions.
     Alone(Whom),
-    /// What one sends to the others is lost.
+    /// Packets from one node to the others are dropped.
     Mute(Whom),
-    /// What the others send to one is lost.
+    /// Packets from the others to one node are dropped.
     Deaf(Whom),
-    /// Two halves don't hear each other, but this one hears both and is heard.
+    /// Two halves are cut off from each other, but this node reaches both.
     Bridge(Whom),
-    /// Each hears the two nodes beside it alone.
+    /// Each node reaches only its two neighbors.
     Ring,
 }
 
-/// What happens.
+/// A concrete fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// Some nodes don't hear others.
+    /// A network partition.
     Partition(Cut),
-    /// One is killed, and started again in the end.
+    /// A node is killed, and restarted when the fault ends.
     Kill(Whom),
-    /// One stands still.
+    /// A node is suspended.
     Pause(Whom),
-    /// All are stopped and started, one after the other.
+    /// A rolling restart of all nodes.
     Restart,
-    /// One's wall clock is ahead by so many seconds.
+    /// A node's wall clock is ahead by this many seconds.
     Clock(Whom, i64),
-    /// One's line to everybody is like this.
+    /// One node's link is degraded.
     Far(Whom, Line),
-    /// All lines are like this.
+    /// All links are degraded.
     AllFar(Line),
-    /// The disks of these are full.
+    /// The disks of these nodes are full.
     Full(Vec<usize>),
-    /// One's disk takes nothing new and says that it is broken.
+    /// A node's disk fails new writes with I/O errors.
     Failing(Whom),
-    /// One is killed, a file loses its end, and it is started again. Who can't start is replaced.
+    /// A node is killed, one of its files is truncated, and it is restarted. A node that cannot start is replaced.
     Torn(Whom, Part),
-    /// One leaves for good, and a new node comes in its place.
+    /// A node leaves permanently and is replaced.
     Leave(Whom),
-    /// The next node of the older version gets the newer one.
+    /// The next node that runs the older version is upgraded.
     Upgrade,
 }
 
-/// Seconds by which clocks jump: within what is taken for drift, and far over it.
+/// Clock offsets in seconds, from ones that count as drift to ones far beyond that.
 const JUMPS_S: [i64; 6] = [-86_400, -3_600, -5, 5, 61, 3_600];
 
-/// Draws a fault of a kind.
+/// Draws a random fault of the given kind.
 pub(super) fn draw(dice: &mut Dice, nodes: usize, kind: Kind) -> Fault {
     let whom = if dice.chance(1, 2) { Whom::Leader } else { Whom::Node(dice.index(nodes)) };
     match kind {
@@ -139,7 +139,7 @@ pub(super) fn draw(dice: &mut Dice, nodes: usize, kind: Kind) -> Fault {
             };
             if dice.chance(1, 2) { Fault::AllFar(line) } else { Fault::Far(whom, line) }
         }
-        // Replicas are alike, so their disks fill together.
+        // Replicas store the same data, so their disks fill up together.
         Kind::Disk => match dice.below(4) {
             0 => Fault::Full((0..nodes).collect()),
             1 => Fault::Full(half(dice, nodes)),
@@ -148,7 +148,7 @@ pub(super) fn draw(dice: &mut Dice, nodes: usize, kind: Kind) -> Fault {
         Kind::Torn => Fault::Torn(whom, dice.pick(&[Part::Log, Part::Journal, Part::Snapshot])),
         Kind::Members => Fault::Leave(whom),
         Kind::Upgrade => Fault::Upgrade,
-        // Three regions with a quota of their own: one is cut off.
+        // With nine nodes, each of the three regions has a regional group. Cut off one region.
         Kind::Partition if nodes >= 9 && dice.chance(1, 2) => {
             Fault::Partition(Cut::Halves((dice.index(3)..nodes).step_by(3).collect()))
         }
@@ -157,14 +157,14 @@ pub(super) fn draw(dice: &mut Dice, nodes: usize, kind: Kind) -> Fault {
             1 => Cut::Alone(Whom::Leader),
             2 => Cut::Mute(whom),
             3 => Cut::Deaf(whom),
-            // A ring of three is whole.
+            // A ring of three nodes is fully connected.
             4 if nodes > 3 => Cut::Ring,
             _ => Cut::Bridge(Whom::Node(dice.index(nodes))),
         }),
     }
 }
 
-/// The smaller half, of nodes by chance.
+/// A random half of the nodes, rounded down.
 fn half(dice: &mut Dice, nodes: usize) -> Vec<usize> {
     let mut left: Vec<usize> = (0..nodes).collect();
     let mut half: Vec<usize> = (0..nodes / 2).map(|_| left.remove(dice.index(left.len()))).collect();
@@ -177,10 +177,10 @@ impl fmt::Display for Fault {
         let what = match self {
             Self::Partition(Cut::Halves(_)) => "cut off from the others",
             Self::Partition(Cut::Alone(_)) => "alone",
-            Self::Partition(Cut::Mute(_)) => "not heard by the others",
-            Self::Partition(Cut::Deaf(_)) => "does not hear the others",
-            Self::Partition(Cut::Bridge(_)) => "the only one that hears all",
-            Self::Partition(Cut::Ring) => "hears its neighbours alone",
+            Self::Partition(Cut::Mute(_)) => "outbound packets dropped",
+            Self::Partition(Cut::Deaf(_)) => "inbound packets dropped",
+            Self::Partition(Cut::Bridge(_)) => "bridge between two halves",
+            Self::Partition(Cut::Ring) => "ring partition",
             Self::Kill(_) => "killed",
             Self::Pause(_) => "paused",
             Self::Restart => "restarted in turn",
@@ -191,7 +191,7 @@ impl fmt::Display for Fault {
             Self::Torn(_, Part::Log) => "its log lost its end",
             Self::Torn(_, Part::Journal) => "its journal lost its end",
             Self::Torn(_, Part::Snapshot) => "its snapshot lost its end",
-            Self::Leave(_) => "left, another one came",
+            Self::Leave(_) => "left and was replaced",
             Self::Upgrade => "upgraded",
         };
         to.write_str(what)

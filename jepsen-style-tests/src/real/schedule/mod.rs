@@ -1,5 +1,5 @@
-//! Which faults happen when: time lines from a seed, and from nothing else. On one line there is one fault at a time, with a calm
-//! after each; several lines are several faults at once. The last calm is long enough to see every node serve again.
+//! Builds the fault schedule from the seed alone. A timeline has one fault at a time, each followed by a quiet period;
+//! several timelines produce overlapping faults. The final quiet period is long enough for every node to recover.
 
 mod fault;
 
@@ -7,44 +7,45 @@ pub use fault::{Cut, Fault, KINDS, Kind, Line, Part, Whom};
 
 use crate::sim::dice::Dice;
 
-/// Before the first fault.
+/// The time before the first fault.
 const FIRST_MS: u64 = 4_000;
-/// How long a fault lasts, and the calm after it.
+/// The range of fault durations, and of the quiet period after each fault.
 const FAULT_MS: (u64, u64) = (2_000, 12_000);
 const CALM_MS: (u64, u64) = (1_000, 8_000);
-/// One of six lasts longer than leases are valid, where the run has time for it.
+/// In runs of at least `LONG_RUN_S`, one fault in six lasts longer than a lease is valid.
 const LONG_MS: (u64, u64) = (32_000, 50_000);
 const LONG_RUN_S: u64 = 120;
-/// After the last fault.
+/// The quiet period after the last fault.
 pub const LAST_CALM_MS: u64 = 25_000;
 
-/// A fault with its time, in milliseconds from the beginning of the run.
+/// A scheduled fault. Times are in milliseconds since the start of the run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Planned {
-    /// When it begins.
+    /// When the fault starts.
     pub from_ms: u64,
-    /// When it is mended.
+    /// When the fault is repaired.
     pub until_ms: u64,
-    /// What happens.
+    /// The fault to inject.
     pub fault: Fault,
 }
 
-/// What a run is made of.
+/// The parameters of a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Plan {
-    /// The same one gives the same faults.
+    /// The same seed produces the same schedule.
     pub seed: u64,
-    /// How many nodes there are.
+    /// The number of nodes.
     pub nodes: usize,
-    /// How long clients send.
+    /// The duration of the load.
     pub seconds: u64,
-    /// What may happen.
+    /// The enabled fault kinds.
     pub kinds: Vec<Kind>,
-    /// So many faults at once, at most.
+    /// The maximum number of simultaneous faults.
     pub together: u64,
 }
 
-/// The faults of a run, by when they begin. A line takes its kinds in turn, so that a long run has each.
+/// The faults of a run, sorted by start time. A timeline uses every kind before it repeats one, so a long run has them
+/// all.
 pub fn schedule(plan: &Plan) -> Vec<Planned> {
     let mut planned: Vec<Planned> = (0..plan.together).flat_map(|line| on_line(plan, line)).collect();
     planned.sort_by_key(|one| one.from_ms);
@@ -83,13 +84,13 @@ mod tests {
     }
 
     #[test]
-    fn a_seed_is_a_time_line() {
+    fn the_seed_determines_the_schedule() {
         assert_eq!(schedule(&plan(7, 60, &all())), schedule(&plan(7, 60, &all())));
         assert_ne!(schedule(&plan(7, 60, &all())), schedule(&plan(8, 60, &all())));
     }
 
     #[test]
-    fn faults_follow_each_other_and_leave_time_to_heal() {
+    fn faults_are_sequential_and_leave_time_to_recover() {
         for seed in 0..500 {
             let planned = schedule(&plan(seed, 150, &all()));
             assert!(!planned.is_empty(), "seed {seed}");
@@ -111,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn several_lines_are_several_faults_at_once() {
+    fn several_timelines_produce_overlapping_faults() {
         let two = Plan { together: 2, ..plan(3, 300, &all()) };
         let planned = schedule(&two);
         assert!(planned.is_sorted_by_key(|one| one.from_ms));
@@ -119,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_was_asked_for_happens() {
+    fn only_the_requested_kinds_are_scheduled() {
         let only = |kind| (0..200).flat_map(move |seed| schedule(&plan(seed, 60, &[kind])));
         assert!(only(Kind::Kill).all(|one| matches!(one.fault, Fault::Kill(_))));
         assert!(only(Kind::Pause).all(|one| matches!(one.fault, Fault::Pause(_))));
