@@ -36,7 +36,8 @@ fn main() {
     });
     let folder = tempfile::tempdir().expect("a temporary directory is created");
     let file = folder.path().join("route.yaml");
-    std::fs::write(&file, ROUTE.replace("PORT", &direct.port().to_string())).expect("the manifest is written");
+    std::fs::write(&file, ROUTE.replace("PORT", &direct.port().to_string()))
+        .expect("the manifest is written");
     let (mut gateway, through) = start(&file, folder.path());
 
     let (mut direct, mut through) = (Client::new(direct, "echo"), Client::new(through, "tools__echo"));
@@ -69,8 +70,12 @@ fn start(file: &std::path::Path, folder: &std::path::Path) -> (Child, SocketAddr
     let mut command = Command::new(env!("CARGO_BIN_EXE_tollgate"));
     command.args(["run", "--listen", "127.0.0.1:0", "--admin", "127.0.0.1:0", "--cluster", "127.0.0.1:0"]);
     command.args(["--access-log", "off", "-f"]).arg(file).arg("--data").arg(folder.join("data"));
-    let mut gateway =
-        command.env("NO_COLOR", "1").stderr(Stdio::piped()).stdout(Stdio::null()).spawn().expect("tollgate starts");
+    let mut gateway = command
+        .env("NO_COLOR", "1")
+        .stderr(Stdio::piped())
+        .stdout(Stdio::null())
+        .spawn()
+        .expect("tollgate starts");
     let said = gateway.stderr.take().expect("stderr is piped");
     let announced = BufReader::new(said).lines().map_while(Result::ok).find_map(|line| {
         line.split_once("clients on http://").and_then(|(_, address)| address.trim().parse().ok())

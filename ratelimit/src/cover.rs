@@ -219,9 +219,7 @@ impl Dimension {
                 return Ok(());
             }
             Self::Label(name) => ("a label name of visible ASCII", name, |byte| byte.is_ascii_graphic()),
-            Self::Header(name) => {
-                ("a valid lowercase header name", name, is_header_letter)
-            }
+            Self::Header(name) => ("a valid lowercase header name", name, is_header_letter),
         };
         if !(1..=MOST_BYTES).contains(&name.len()) || !name.bytes().all(fits) {
             return Err(Invalid::new(field, format!("{what}, 1 to {MOST_BYTES} bytes long, not {name:?}")));

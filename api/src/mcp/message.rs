@@ -62,7 +62,8 @@ impl Message {
             (None, true) if fields.get("result").is_some() != fields.get("error").is_some() => Kind::Answer,
             (None, _) => return Err(Fault::invalid("expected `method`, or `id` with `result` or `error`")),
             (Some(_), has_id) => {
-                let method = fields.text("method").ok_or_else(|| Fault::invalid("`method` must be a string"))?;
+                let method =
+                    fields.text("method").ok_or_else(|| Fault::invalid("`method` must be a string"))?;
                 if has_id { Kind::Request { method } } else { Kind::Notification { method } }
             }
         };

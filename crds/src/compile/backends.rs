@@ -129,7 +129,8 @@ fn prepare_one<'a>(
             | Schema::TypeSafe,
             Some(_),
         ) => {
-            let what = "no version (only AzureOpenAI, AWSAnthropic and GCPAnthropic use it; set a path with prefix)";
+            let what =
+                "no version (only AzureOpenAI, AWSAnthropic and GCPAnthropic use it; set a path with prefix)";
             problems.push(loaded.not_honoured("spec.schema.version", what));
             None
         }

@@ -123,7 +123,8 @@ pub(super) fn text(
 ) -> Result<Sensitive, String> {
     let Entry { loaded, spec } = secret;
     spec.text(key).map_err(|why| {
-        let what = format!("a valid value for a key that another resource refers to ({key} {})", why.expected());
+        let what =
+            format!("a valid value for a key that another resource refers to ({key} {})", why.expected());
         unusable(loaded, &spec.field(key), what, problems)
     })
 }

@@ -123,9 +123,8 @@ impl<'a, 'i> Sites<'a, 'i> {
             (ENVOY_GROUP, "Backend") => self.of_backend(target.clone()),
             (POOL_GROUP, "InferencePool") => {
                 let pool = self.index.pools.find(target).ok_or_else(|| self.index.missing(kind, target))?;
-                pools::site((self.index, self), pool, problems).ok_or_else(|| {
-                    format!("a valid InferencePool (see the problems reported for {target})")
-                })
+                pools::site((self.index, self), pool, problems)
+                    .ok_or_else(|| format!("a valid InferencePool (see the problems reported for {target})"))
             }
             _ => Err(format!(
                 "a Service of the core group, a Backend of group {ENVOY_GROUP}, or an InferencePool of group {POOL_GROUP}"
@@ -226,9 +225,9 @@ impl<'a, 'i> Sites<'a, 'i> {
             }
             None => Ok(site),
             Some(Ok(tls)) => Ok(Site { tls: Some(tls.clone()), ..site }),
-            Some(Err(())) => {
-                Err(format!("a valid BackendTLSPolicy for {kind} {name} (see the problems reported for its policy)"))
-            }
+            Some(Err(())) => Err(format!(
+                "a valid BackendTLSPolicy for {kind} {name} (see the problems reported for its policy)"
+            )),
         }
     }
 }

@@ -55,7 +55,11 @@ fn aliases_are_bounded() {
     let nested = format!(
         "{MAP}a: &a [&b [&c [1]]]\nb: [[[[[[[[[[[[[[[[[[[[[[[[[[[[[[*a]]]]]]]]]]]]]]]]]]]]]]]]]]]]]]\n"
     );
-    assert!(problems(&nested).iter().all(|line| line.contains("a known field name")), "{:?}", problems(&nested));
+    assert!(
+        problems(&nested).iter().all(|line| line.contains("a known field name")),
+        "{:?}",
+        problems(&nested)
+    );
 }
 
 #[test]

@@ -156,12 +156,7 @@ fn identify<'a>(origin: &Origin<'a>, json: &Value, lines: &Lines) -> Result<Iden
         Some(Value::String(text)) if !text.is_empty() => text,
         other => {
             let value = other.as_ref().map(brief).unwrap_or_default();
-            faults.push(origin.problem(
-                lines,
-                name,
-                value,
-                &format!("{name} to be a non-empty string"),
-            ));
+            faults.push(origin.problem(lines, name, value, &format!("{name} to be a non-empty string")));
             String::new()
         }
     };
@@ -269,7 +264,12 @@ fn content(
         return Err(origin.problems(lines, faults));
     }
     known.definition.read(value).map_err(|error| {
-        vec![origin.problem(lines, "", String::new(), &format!("a valid {} ({error})", known.definition.kind))]
+        vec![origin.problem(
+            lines,
+            "",
+            String::new(),
+            &format!("a valid {} ({error})", known.definition.kind),
+        )]
     })
 }
 

@@ -108,9 +108,9 @@ fn key(key: &mut Map<String, Value>, at: usize, lines: &Lines) {
         Value::Number(number) => Some(number.to_string()),
         Value::Null | Value::Bool(_) | Value::Array(_) | Value::Object(_) => None,
     });
-    let hash = text.filter(|text| !text.is_empty()).map_or_else(String::new, |text| {
-        format!("sha256:{}", hex::encode(digest(&SHA256, text.as_bytes())))
-    });
+    let hash = text
+        .filter(|text| !text.is_empty())
+        .map_or_else(String::new, |text| format!("sha256:{}", hex::encode(digest(&SHA256, text.as_bytes()))));
     key.insert("hash".to_owned(), hash.into());
     key.entry("name").or_insert_with(|| format!("key-{}", at + 1).into());
 }

@@ -32,10 +32,7 @@ pub struct GatewayClassSpec {
 /// A reference to controller parameters.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-#[expect(
-    dead_code,
-    reason = "typed to reject unknown fields; the parent field is reported as unsupported"
-)]
+#[expect(dead_code, reason = "typed to reject unknown fields; the parent field is reported as unsupported")]
 pub(crate) struct ParametersReference {
     /// Group of the object.
     pub(crate) group: Group,

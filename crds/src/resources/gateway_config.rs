@@ -38,10 +38,7 @@ pub(crate) struct ExtProc {
 /// The container settings of the sidecar.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-#[expect(
-    dead_code,
-    reason = "typed to reject unknown fields; the parent field is reported as unsupported"
-)]
+#[expect(dead_code, reason = "typed to reject unknown fields; the parent field is reported as unsupported")]
 pub(crate) struct ExtProcContainer {
     /// Environment variables.
     #[serde(default)]

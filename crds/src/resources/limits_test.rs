@@ -135,11 +135,7 @@ fn mutations_and_backends() {
             "must be a Backend",
             "another group",
         ),
-        (
-            with("backendRef", json!({"name": "s", "port": 0})),
-            "port: an integer from 1 to 65535",
-            "no port",
-        ),
+        (with("backendRef", json!({"name": "s", "port": 0})), "port: an integer from 1 to 65535", "no port"),
         (
             with("backendRef", json!({"name": "s", "port": "80"})),
             "port: an integer from 1 to 65535",

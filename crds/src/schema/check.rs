@@ -171,7 +171,10 @@ impl Checker<'_> {
                     None => self.fault(brief(value), wanted(rule)),
                 },
                 Ok(other) => {
-                    self.fault(brief(value), format!("{} (rule returned {:?})", wanted(rule), other.type_of()));
+                    self.fault(
+                        brief(value),
+                        format!("{} (rule returned {:?})", wanted(rule), other.type_of()),
+                    );
                 }
                 Err(error) => {
                     self.fault(brief(value), format!("{} (rule evaluation failed: {error})", wanted(rule)));

@@ -59,7 +59,7 @@ pub use referred::Referred;
 pub use table::RouteTable;
 pub use tags::Tags;
 
-pub(crate) use cost::{MAX_EXPRESSION_BYTES, Expression, Measure};
+pub(crate) use cost::{Expression, MAX_EXPRESSION_BYTES, Measure};
 pub(crate) use http_table::{HttpMatch, NewHttpEntry, PathCondition};
 pub(crate) use matching::{HeaderMatch, ValueMatch};
 pub(crate) use mcp::{McpClaim, McpCondition, McpRule, McpTool, Names};

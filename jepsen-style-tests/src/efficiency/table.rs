@@ -41,10 +41,7 @@ pub fn print_regions() {
 
 /// Measures the last minute of an hour during which one of three regions is cut off.
 pub fn print_cut_off() {
-    println!(
-        "{}",
-        head(&["design", "spent in the cut-off region", "spent elsewhere", "unrecorded tokens"])
-    );
+    println!("{}", head(&["design", "spent in the cut-off region", "spent elsewhere", "unrecorded tokens"]));
     let regions = Some(Regions { design: Design::Groups, cut_windows: 60 });
     let setting = Setting { nodes: 99, users: 100_000, rate: RATE, seed: SEED, regions };
     let Figures { spent: [first, second, alone], unbooked, .. } = setting.measure();

@@ -22,9 +22,7 @@ pub(super) fn properties() -> Vec<Property<Quota>> {
             state.world.wrong != Some(Wrong::Stopped) && state.world.ledger.check().is_ok()
         }),
         Property::always("value is conserved", |_, state: &State| conserved(&state.world)),
-        Property::always("the ledger records only what happened", |_, state: &State| {
-            no_more(&state.world)
-        }),
+        Property::always("the ledger records only what happened", |_, state: &State| no_more(&state.world)),
         Property::always("a batch counts once", |_, state: &State| {
             state.world.wrong != Some(Wrong::Reapplied)
         }),

@@ -23,7 +23,6 @@ pub(super) fn check(bucket: &Bucket, truth: &Truth, now: Timestamp) -> Result<()
     if i128::from(real) <= allowed {
         return Ok(());
     }
-    let what =
-        format!("{runs} sessions spent {real} from {bucket:?}, expected at most {allowed}: {spent:?}");
+    let what = format!("{runs} sessions spent {real} from {bucket:?}, expected at most {allowed}: {spent:?}");
     Err(Violated::new("never overspent", what))
 }

@@ -160,7 +160,8 @@ mod tests {
     #[test]
     fn generated_arguments_reproduce_the_plan() {
         let all = KINDS.map(|(_, kind)| kind);
-        let wish = read("--seeds 7..99 --seconds 90 --binary b/tollgate --planted X").expect("valid arguments");
+        let wish =
+            read("--seeds 7..99 --seconds 90 --binary b/tollgate --planted X").expect("valid arguments");
         for seed in 7..99 {
             let plan = wish.plan(seed, &all);
             let again = Wish::read(&wish.options(&plan)).expect("generated arguments parse");

@@ -130,7 +130,8 @@ impl World {
             if replayed.as_ref().is_none_or(|replayed| !replayed.complete) {
                 self.truth.lost.insert(unfinished.session);
             }
-            let (batches, ending) = settle_old(unfinished, replayed.as_ref()).expect("the journal is this session's");
+            let (batches, ending) =
+                settle_old(unfinished, replayed.as_ref()).expect("the journal is this session's");
             recoveries.push_back(Recovery { session: ending.session, batches: batches.into(), again_at: 0 });
         }
         self.nodes[node].recoveries = recoveries;

@@ -149,7 +149,8 @@ impl World {
     /// Handles a response for an earlier session that is being recovered. Returns false for any other response.
     fn recovered(&mut self, node: usize, answer: &Answer) -> bool {
         let one = &mut self.nodes[node];
-        let Some(recovery) = one.recoveries.front_mut().filter(|first| first.session == answer.session) else {
+        let Some(recovery) = one.recoveries.front_mut().filter(|first| first.session == answer.session)
+        else {
             return false;
         };
         let Some(batch) = recovery.batches.front().filter(|batch| batch.sequence == answer.sequence) else {

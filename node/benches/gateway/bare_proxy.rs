@@ -41,7 +41,6 @@ fn directed(mut request: Request<Incoming>, authority: &Authority) -> Request<In
     let mut parts = std::mem::take(request.uri_mut()).into_parts();
     parts.scheme = Some(Scheme::HTTP);
     parts.authority = Some(authority.clone());
-    *request.uri_mut() =
-        Uri::from_parts(parts).expect("the URI has a scheme, an authority and a path");
+    *request.uri_mut() = Uri::from_parts(parts).expect("the URI has a scheme, an authority and a path");
     request
 }

@@ -44,8 +44,7 @@ const REQUESTS: Goal =
 const CPU: Goal = Goal { what: "CPU per request vs bare hyper", limit: Limit::AtMost(2.0), unit: "x" };
 const STREAM: Goal =
     Goal { what: "added latency of 20 chunks (p50)", limit: Limit::AtMost(1.0), unit: " ms" };
-const CHUNK: Goal =
-    Goal { what: "CPU per chunk, unpaced streams", limit: Limit::AtMost(10.0), unit: " us" };
+const CHUNK: Goal = Goal { what: "CPU per chunk, unpaced streams", limit: Limit::AtMost(10.0), unit: " us" };
 const IDLE_STREAM: Goal = Goal { what: "memory of an idle stream", limit: Limit::Under(64.0), unit: " KiB" };
 const RESIDENT: Goal = Goal { what: "resident memory", limit: Limit::Under(40.0), unit: " MiB" };
 

@@ -78,7 +78,8 @@ fn play(address: &str, upstream: Option<&str>) -> Result<(), String> {
         text.parse::<SocketAddr>().map_err(|error| format!("expected an address, got {text}: {error}"))
     };
     let (address, upstream) = (parse(address)?, upstream.map(parse).transpose()?);
-    let runtime = tokio::runtime::Runtime::new().map_err(|error| format!("cannot start the runtime: {error}"))?;
+    let runtime =
+        tokio::runtime::Runtime::new().map_err(|error| format!("cannot start the runtime: {error}"))?;
     runtime.block_on(async {
         let listener = TcpListener::bind(address).await.map_err(|error| format!("{address}: {error}"))?;
         match upstream {
@@ -113,7 +114,8 @@ fn run(options: Option<Options>) -> Result<(), String> {
 }
 
 async fn measure(options: &Options) -> Result<(), String> {
-    let folder = tempfile::tempdir().map_err(|error| format!("cannot create a temporary directory: {error}"))?;
+    let folder =
+        tempfile::tempdir().map_err(|error| format!("cannot create a temporary directory: {error}"))?;
     print_conditions(options);
     let starter = Starter::new(options, folder.path()).await?;
     let mut targets = Vec::new();

@@ -14,7 +14,10 @@ pub const PYTHON: &str = "python3 (3.11 or newer) with its venv module, and PyPI
 /// capture. Panics if skipping is not allowed.
 pub fn skip(test: &str, reason: &str, needs: &str) {
     let denied = std::env::var(SKIPS).as_deref() == Ok("deny");
-    assert!(!denied, "{test}: {reason}\nto run it: {needs}\n{SKIPS} is `deny`, so the test cannot be skipped");
+    assert!(
+        !denied,
+        "{test}: {reason}\nto run it: {needs}\n{SKIPS} is `deny`, so the test cannot be skipped"
+    );
     say_skipped(test, reason, needs);
 }
 

@@ -80,7 +80,8 @@ pub(crate) type Holdings = BTreeMap<ResourceKey, Arc<Held>>;
 impl Entry {
     /// Serializes the entry without encryption.
     pub(crate) fn encode(&self) -> Vec<u8> {
-        serde_json::to_vec(&Versioned { format: FORMAT, entry: self }).expect("strings and numbers serialize to JSON")
+        serde_json::to_vec(&Versioned { format: FORMAT, entry: self })
+            .expect("strings and numbers serialize to JSON")
     }
 
     fn decode(bytes: &[u8]) -> Result<Self, String> {

@@ -204,7 +204,9 @@ impl FileSource {
             };
             match written {
                 Ok(_) => return self.say(plan, None),
-                Err(Unwritten::Conflict(why)) => tracing::info!("conflict while storing configuration files, will retry: {why}"),
+                Err(Unwritten::Conflict(why)) => {
+                    tracing::info!("conflict while storing configuration files, will retry: {why}");
+                }
                 Err(unwritten @ (Unwritten::Refused(_) | Unwritten::Unreachable(_))) => {
                     return self.say(plan, Some(&unwritten));
                 }

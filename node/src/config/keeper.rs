@@ -89,7 +89,9 @@ impl Keeper {
         }
         let was_closed = !self.config.latest().snapshot.quota.consumers.is_open();
         if was_closed && snapshot.quota.consumers.is_open() {
-            tracing::warn!("no Consumer is left: authentication is now disabled and requests need no API key");
+            tracing::warn!(
+                "no Consumer is left: authentication is now disabled and requests need no API key"
+            );
         }
         let problems = [local.problems.clone(), standing.unread.clone(), found].concat();
         let (upstreams, unusable) = self.upstreams.resolve(&snapshot);
@@ -104,7 +106,10 @@ impl Keeper {
         }
         let kept_back = kept_back + local.kept;
         if kept_back > 0 {
-            tracing::error!(resources = kept_back, "the last valid version of invalid resources stays active");
+            tracing::error!(
+                resources = kept_back,
+                "the last valid version of invalid resources stays active"
+            );
         }
         let number = self.config.latest().revision + 1;
         #[expect(clippy::cast_precision_loss, reason = "both stay far below 2^52")]

@@ -150,9 +150,7 @@ impl Server {
         }
         let url = self.url.as_ref().ok_or("expected a `url` or a `command`")?;
         if self.kind.as_deref() == Some("sse") {
-            return Err(
-                "expected Streamable HTTP: the older `sse` transport is not supported".to_owned()
-            );
+            return Err("expected Streamable HTTP: the older `sse` transport is not supported".to_owned());
         }
         let url = filled_in(url, &|name| std::env::var(name).ok());
         let uri: Uri = url.parse().map_err(|_| format!("expected a URL, got {url}"))?;

@@ -241,10 +241,8 @@ fn is_from(held: &Held, file: &Text) -> bool {
 /// Returns the problem for a name that another source already uses. The existing resource is kept.
 pub(crate) fn taken(one: &Loaded, other: &Held) -> Problem {
     let Entry { source, written, .. } = &other.entry;
-    let what = format!(
-        "an unused name: the existing one from {source} ({}:{}) is kept",
-        written.file, written.line
-    );
+    let what =
+        format!("an unused name: the existing one from {source} ({}:{}) is kept", written.file, written.line);
     one.problem("metadata.name", one.name.to_string(), what)
 }
 

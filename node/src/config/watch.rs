@@ -90,9 +90,7 @@ impl Folders {
         });
         let every_s = EVEN_IF_QUIET.as_secs();
         let notify = created
-            .map_err(
-                |error| tracing::error!(%error, every_s, "cannot watch files, polling instead"),
-            )
+            .map_err(|error| tracing::error!(%error, every_s, "cannot watch files, polling instead"))
             .ok();
         Self { notify, failed: BTreeSet::new() }
     }

@@ -119,7 +119,12 @@ fn listener_conditions(problems: &[&Problem], opens: bool) -> [Condition; 4] {
             reason: conflict.unwrap_or("NoConflicts"),
             message: words(if conflict.is_some() { &others } else { &[] }, "no port or hostname conflicts"),
         },
-        condition("Accepted", others.is_empty(), ("Accepted", accepted), words(&others, "the listener is valid")),
+        condition(
+            "Accepted",
+            others.is_empty(),
+            ("Accepted", accepted),
+            words(&others, "the listener is valid"),
+        ),
         condition(
             "Programmed",
             opens && problems.is_empty(),

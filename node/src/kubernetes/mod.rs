@@ -111,10 +111,11 @@ impl Asked {
         let Self { setup: Setup { store, config, member }, controller, kinds, metrics } = self;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let pulses = Pulses::default();
-        let connected = runtime.map_err(|error| format!("cannot start a runtime: {error}")).and_then(|runtime| {
-            let client = runtime.block_on(client::connect(&pulses))?;
-            Ok((runtime, client))
-        });
+        let connected =
+            runtime.map_err(|error| format!("cannot start a runtime: {error}")).and_then(|runtime| {
+                let client = runtime.block_on(client::connect(&pulses))?;
+                Ok((runtime, client))
+            });
         let (said, connected) = match connected {
             Ok(connected) => (Ok(()), Some(connected)),
             Err(why) => (Err(why), None),

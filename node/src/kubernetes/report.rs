@@ -114,7 +114,9 @@ async fn write(shared: &Shared, term: u64, report: &Report) -> Result<(), String
         return Err("this node is no longer the leader".to_owned());
     }
     let Report { key, api_version, uid, status, read_at } = report;
-    let Some(resource) = shared.resource(&key.kind) else { return Err("its kind is not installed".to_owned()) };
+    let Some(resource) = shared.resource(&key.kind) else {
+        return Err("its kind is not installed".to_owned());
+    };
     let api: Api<DynamicObject> = if key.namespace.is_empty() {
         Api::all_with(shared.client.clone(), &resource)
     } else {

@@ -43,7 +43,8 @@ impl Lanes {
     pub(crate) fn take(&self) -> (&HttpClient, Place) {
         let running = |lane: &&Lane| lane.running.load(Ordering::Relaxed);
         let free = self.lanes.iter().find(|lane| running(lane) < MOST_STREAMS);
-        let lane = free.or_else(|| self.lanes.iter().min_by_key(running)).expect("there is at least one shard");
+        let lane =
+            free.or_else(|| self.lanes.iter().min_by_key(running)).expect("there is at least one shard");
         lane.running.fetch_add(1, Ordering::Relaxed);
         (&lane.client, Place { running: Arc::clone(&lane.running) })
     }

@@ -62,7 +62,9 @@ pub fn keep(account: Account, way: Egress, runtime: &Handle) -> Result<Tokens, S
             let name = federation.service_account.as_ref().unwrap_or(&federation.audience).clone();
             (name, Source::Federated(federation))
         }
-        Account::Google(GoogleAccount::Surroundings) => ("Google default credentials".to_owned(), Source::Surroundings),
+        Account::Google(GoogleAccount::Surroundings) => {
+            ("Google default credentials".to_owned(), Source::Surroundings)
+        }
         Account::Azure(app) => (app.client_id.clone(), Source::Azure(app)),
     };
     let source = Arc::new((source, way));

@@ -143,7 +143,10 @@ impl<'u> Ways<'u> {
         }
         let endpoints: SmallVec<_> = addresses.iter().filter_map(|address| upstream.at(address)).collect();
         if endpoints.is_empty() {
-            return Err(Unpicked::Silent(format!("the picker returned invalid address {}", addresses.join(","))));
+            return Err(Unpicked::Silent(format!(
+                "the picker returned invalid address {}",
+                addresses.join(",")
+            )));
         }
         let mut ways = Self::new(upstream, endpoints);
         ways.seated.conversation = Some(conversation);

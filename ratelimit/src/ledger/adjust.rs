@@ -58,7 +58,10 @@ impl Ledger {
         }
         let changes = entry.buckets.len() + entry.rows.len();
         if changes == 0 || changes > MOST_ADJUSTED {
-            return Err(Rejected::invalid("buckets", format!("1 to {MOST_ADJUSTED} changes, including rows")));
+            return Err(Rejected::invalid(
+                "buckets",
+                format!("1 to {MOST_ADJUSTED} changes, including rows"),
+            ));
         }
         let too_long = |(key, _): &&(RowKey, _)| {
             [&key.consumer, &key.model, &key.backend].iter().any(|name| name.len() > MOST_KEY_BYTES)

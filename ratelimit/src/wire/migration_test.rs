@@ -68,9 +68,7 @@ fn what_is_not_one_is_refused_with_what_was_expected() {
     for (got, expected) in cases {
         assert_eq!(got, expected);
     }
-    assert!(
-        with(|bad| _ = bad.pop()).starts_with("cannot decode notification version 1: invalid encoding")
-    );
+    assert!(with(|bad| _ = bad.pop()).starts_with("cannot decode notification version 1: invalid encoding"));
 }
 
 #[test]

@@ -30,7 +30,8 @@ const OUTCOME: Form<Outcome> =
     Form { kind: b'O', name: "outcome", most_bytes: MOST_ANSWER_BYTES, versions: &[(1, bytes::read)] };
 const ANSWER: Form<Answer> =
     Form { kind: b'A', name: "response", most_bytes: MOST_ANSWER_BYTES, versions: &[(1, bytes::read)] };
-const NUDGE: Form<Nudge> = Form { kind: b'N', name: "notification", most_bytes: 64, versions: &[(1, bytes::read)] };
+const NUDGE: Form<Nudge> =
+    Form { kind: b'N', name: "notification", most_bytes: 64, versions: &[(1, bytes::read)] };
 
 /// Encodes a command.
 pub fn encode_command(command: &Command) -> Result<Vec<u8>, WireError> {

@@ -142,7 +142,8 @@ fn not_text(turns: &[Turn]) -> Untranslatable {
     let mut parts = system.flat_map(|turn| &turn.parts);
     let part = parts.find(|part| !matches!(part.content, Content::Text(_)));
     let place = part.map_or_else(String::new, |part| part.place.to_string());
-    let message = format!("`{place}` cannot be translated for this model: a system prompt must be text only.");
+    let message =
+        format!("`{place}` cannot be translated for this model: a system prompt must be text only.");
     Untranslatable::at(place, message)
 }
 

@@ -65,9 +65,8 @@ struct Delta<'a> {
 
 impl EventDecoder for Decoder {
     fn decode(&mut self, event: Option<&str>, data: &[u8], out: &mut Vec<Event>) -> Result<(), Malformed> {
-        let read: Read<'_> = serde_json::from_slice(data).map_err(|error| {
-            Malformed::new(format!("Invalid Anthropic Messages stream event: {error}."))
-        })?;
+        let read: Read<'_> = serde_json::from_slice(data)
+            .map_err(|error| Malformed::new(format!("Invalid Anthropic Messages stream event: {error}.")))?;
         let kind = if read.r#type.is_empty() { event.unwrap_or_default() } else { &*read.r#type };
         let block = read.index.0.unwrap_or(0);
         match kind {

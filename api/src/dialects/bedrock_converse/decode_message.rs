@@ -113,7 +113,8 @@ fn file(document: &mut Fields<'_>) -> Result<Content, Untranslatable> {
     let data = bytes(document)?;
     if format == "txt" {
         let text = BASE64_STANDARD.decode(&data).ok().and_then(|bytes| String::from_utf8(bytes).ok());
-        let text = text.ok_or_else(|| document.refuse("source", "`bytes` must be base64-encoded UTF-8 text."))?;
+        let text =
+            text.ok_or_else(|| document.refuse("source", "`bytes` must be base64-encoded UTF-8 text."))?;
         return Ok(Content::Document(Document { source: Source::Text(text), title }));
     }
     let Some(media_type) = files::document_type(&format) else {

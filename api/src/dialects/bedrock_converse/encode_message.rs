@@ -204,9 +204,7 @@ fn image<'a>(part: &Part, source: &'a Source) -> Result<Block<'a>, Untranslatabl
                 .ok_or_else(|| refuse(part, &format!("images of type `{media_type}` are not supported.")))?;
             Ok(Block::Image { format, source: Bytes { bytes: Cow::Borrowed(data) } })
         }
-        Source::Url(_) | Source::Text(_) => {
-            Err(refuse(part, "image URLs are not supported; send the data."))
-        }
+        Source::Url(_) | Source::Text(_) => Err(refuse(part, "image URLs are not supported; send the data.")),
     }
 }
 

@@ -37,9 +37,8 @@ struct Read<'a> {
 impl EventDecoder for Decoder {
     fn decode(&mut self, event: Option<&str>, data: &[u8], out: &mut Vec<Event>) -> Result<(), Malformed> {
         let name = event.unwrap_or_default();
-        let read: Read<'_> = serde_json::from_slice(data).map_err(|error| {
-            Malformed::new(format!("Invalid Bedrock Converse stream event: {error}."))
-        })?;
+        let read: Read<'_> = serde_json::from_slice(data)
+            .map_err(|error| Malformed::new(format!("Invalid Bedrock Converse stream event: {error}.")))?;
         let block = read.content_block_index.0.unwrap_or(0);
         match name {
             "messageStart" => self.start(out),

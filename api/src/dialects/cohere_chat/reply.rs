@@ -35,9 +35,8 @@ struct Message<'a> {
 }
 
 pub(super) fn decode(body: &[u8]) -> Result<Reply, Malformed> {
-    let answer: Answer<'_> = serde_json::from_slice(body).map_err(|error| {
-        Malformed::new(format!("Invalid Cohere chat response: {error}."))
-    })?;
+    let answer: Answer<'_> = serde_json::from_slice(body)
+        .map_err(|error| Malformed::new(format!("Invalid Cohere chat response: {error}.")))?;
     let Some(message) = answer.message else {
         let message = "Invalid Cohere chat response: `message` is missing.";
         return Err(Malformed::at("message", message));

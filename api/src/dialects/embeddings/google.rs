@@ -78,10 +78,7 @@ fn encode_request(request: &Request, target: &Target<'_>) -> Result<Vec<u8>, Unt
         }
         Call::EmbedContent => {
             let [text] = request.texts.as_slice() else {
-                return Err(Untranslatable::at(
-                    "input",
-                    "`input` must be a single string for this model.",
-                ));
+                return Err(Untranslatable::at("input", "`input` must be a single string for this model."));
             };
             let config = said(json!({}), "taskType", task);
             let config = said(config, "outputDimensionality", request.dimensions);

@@ -65,9 +65,8 @@ fn is_number(value: &RawValue) -> bool {
 }
 
 fn in_tokens(path: &str) -> Untranslatable {
-    let message = format!(
-        "`{path}` contains token IDs, which only OpenAI models accept; send text for this model."
-    );
+    let message =
+        format!("`{path}` contains token IDs, which only OpenAI models accept; send text for this model.");
     Untranslatable::at(path, message)
 }
 

@@ -143,7 +143,9 @@ fn top_k(config: &mut Fields<'_>) -> Result<Option<u64>, Untranslatable> {
     match config.optional::<f64>("topK")? {
         None => Ok(None),
         Some(top_k) if top_k.fract() == 0.0 && (0.0..1e9).contains(&top_k) => Ok(Some(top_k as u64)),
-        Some(top_k) => Err(config.refuse("topK", &format!("it must be a non-negative integer, not {top_k}."))),
+        Some(top_k) => {
+            Err(config.refuse("topK", &format!("it must be a non-negative integer, not {top_k}.")))
+        }
     }
 }
 

@@ -272,10 +272,7 @@ fn file<'a>(part: &Part, source: &'a Source, kind: &str) -> Result<PartWritten<'
         Source::Url(file_uri) => {
             let mime_type =
                 media_type(file_uri).filter(|found| found.starts_with(kind)).ok_or_else(|| {
-                    refuse(
-                        part,
-                        "the URL has no supported file extension for this content; send the data.",
-                    )
+                    refuse(part, "the URL has no supported file extension for this content; send the data.")
                 })?;
             PartWritten { file_data: Some(FileData { mime_type, file_uri }), ..PartWritten::default() }
         }

@@ -22,9 +22,8 @@ pub(super) struct Decoder {
 
 impl EventDecoder for Decoder {
     fn decode(&mut self, _event: Option<&str>, data: &[u8], out: &mut Vec<Event>) -> Result<(), Malformed> {
-        let answer: Answer<'_> = serde_json::from_slice(data).map_err(|error| {
-            Malformed::new(format!("Invalid Gemini stream event: {error}."))
-        })?;
+        let answer: Answer<'_> = serde_json::from_slice(data)
+            .map_err(|error| Malformed::new(format!("Invalid Gemini stream event: {error}.")))?;
         if answer.error.is_some() {
             let ApiError { message, kind, .. } = ApiError::of_event(data);
             out.push(Event::Failed { message, kind });

@@ -168,9 +168,7 @@ fn named_tool(mut choice: Fields<'_>) -> Result<ToolChoice, Untranslatable> {
             function.finish()?;
             Ok(ToolChoice::Named(name))
         }
-        Some(_) | None => {
-            Err(choice.refuse("type", &format!("`{kind}` is not a supported tool choice.")))
-        }
+        Some(_) | None => Err(choice.refuse("type", &format!("`{kind}` is not a supported tool choice."))),
     }
 }
 

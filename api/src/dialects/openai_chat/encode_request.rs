@@ -117,7 +117,8 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
     let effort = effort(request, target.model);
     let reasons = models::reasons(target.model, effort);
     if reasons && !request.stop.is_empty() {
-        let why = "`stop` cannot be translated for this model: stop sequences are not supported with reasoning.";
+        let why =
+            "`stop` cannot be translated for this model: stop sequences are not supported with reasoning.";
         return Err(Untranslatable::at("stop", why));
     }
     // A model that is reasoning also rejects sampling parameters.

@@ -14,9 +14,8 @@ use crate::dialects::{said, writer};
 use crate::error::Malformed;
 
 pub(super) fn decode(body: &[u8]) -> Result<Reply, Malformed> {
-    let answer: Answer<'_> = serde_json::from_slice(body).map_err(|error| {
-        Malformed::new(format!("Invalid Chat Completions response: {error}."))
-    })?;
+    let answer: Answer<'_> = serde_json::from_slice(body)
+        .map_err(|error| Malformed::new(format!("Invalid Chat Completions response: {error}.")))?;
     let mut choice = answer.choices.into_iter().flatten().next();
     let logprobs = choice.as_mut().and_then(|choice| choice.logprobs.take());
     let Some((message, finish)) = choice.and_then(|c| c.message.map(|m| (m, c.finish_reason))) else {

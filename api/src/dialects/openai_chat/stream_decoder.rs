@@ -70,9 +70,8 @@ impl EventDecoder for Decoder {
             out.push(Event::Ended);
             return Ok(());
         }
-        let chunk: Answer<'_> = serde_json::from_slice(data).map_err(|error| {
-            Malformed::new(format!("Invalid Chat Completions stream event: {error}."))
-        })?;
+        let chunk: Answer<'_> = serde_json::from_slice(data)
+            .map_err(|error| Malformed::new(format!("Invalid Chat Completions stream event: {error}.")))?;
         if let Some(error) = chunk.error {
             out.push(failure(error.get()));
             return Ok(());

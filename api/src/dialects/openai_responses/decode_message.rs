@@ -84,9 +84,7 @@ fn read(mut item: Fields<'_>, tools: &mut Toolbox) -> Result<(Role, Vec<Part>), 
             (Role::System, Vec::new())
         }
         Some("item_reference") => {
-            return Err(
-                item.refuse("type", "the gateway does not store items; send the item itself.")
-            );
+            return Err(item.refuse("type", "the gateway does not store items; send the item itself."));
         }
         Some(kind) => {
             return Err(item.refuse("type", &format!("items of type `{kind}` are not supported.")));

@@ -53,9 +53,8 @@ impl EventDecoder for Decoder {
         if data.trim_ascii() == b"[DONE]" {
             return Ok(());
         }
-        let read: Read<'_> = serde_json::from_slice(data).map_err(|error| {
-            Malformed::new(format!("Invalid Responses API stream event: {error}."))
-        })?;
+        let read: Read<'_> = serde_json::from_slice(data)
+            .map_err(|error| Malformed::new(format!("Invalid Responses API stream event: {error}.")))?;
         let kind = if read.r#type.is_empty() { event.unwrap_or_default() } else { &*read.r#type };
         let at = read.output_index.0.unwrap_or(0);
         match kind {

@@ -114,7 +114,8 @@ impl Toolbox {
             }
             format.finish()?;
         }
-        let schema = RawValue::from_string(ANY_TEXT.to_owned()).expect("the custom tool schema is valid JSON");
+        let schema =
+            RawValue::from_string(ANY_TEXT.to_owned()).expect("the custom tool schema is valid JSON");
         let name = known_as(namespace, &own.name);
         let made = Tool { name, description, schema: Some(Json(schema)), strict: None, cache: None };
         self.keep(own, made, tool)

@@ -76,10 +76,7 @@ impl Filters {
             }
             other => {
                 let served = "RequestHeaderModifier, ResponseHeaderModifier, URLRewrite or RequestRedirect";
-                Err((
-                    ".type",
-                    format!("{served} ({other} is not supported, so the affected requests fail)"),
-                ))
+                Err((".type", format!("{served} ({other} is not supported, so the affected requests fail)")))
             }
         }
     }

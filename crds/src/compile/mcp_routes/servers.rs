@@ -54,7 +54,8 @@ pub(super) fn read_servers(
     // A tool's name alone must identify its server.
     let open = |one: &&Read| !one.server.is_prefixed && !one.server.tools.is_a_list();
     if servers.iter().filter(open).count() > 1 {
-        let what = "toolSelector.include on all unprefixed servers but one (otherwise tool names are ambiguous)";
+        let what =
+            "toolSelector.include on all unprefixed servers but one (otherwise tool names are ambiguous)";
         let problem = loaded.problem("spec.prefixMode", "Never", what);
         if !problems.contains(&problem) {
             problems.push(problem);

@@ -91,7 +91,10 @@ fn claim(
 ) -> bool {
     let key = (site.backend.clone(), model.to_owned());
     if let Some(first) = taken.get(&key) {
-        let what = format!("one quota per model and backend ({first} already sets this quota for {} and applies)", site.backend);
+        let what = format!(
+            "one quota per model and backend ({first} already sets this quota for {} and applies)",
+            site.backend
+        );
         problems.push(site.loaded.problem(path, shown(model), what));
         return false;
     }

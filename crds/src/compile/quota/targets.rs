@@ -114,7 +114,9 @@ fn read(
         }
         (_, _, _) => Err((
             ".kind",
-            format!("a Gateway or HTTPRoute of group {GATEWAY_GROUP}, or an AIGatewayRoute of group {AI_GROUP}"),
+            format!(
+                "a Gateway or HTTPRoute of group {GATEWAY_GROUP}, or an AIGatewayRoute of group {AI_GROUP}"
+            ),
         )),
     }
 }

@@ -75,7 +75,8 @@ pub(in crate::compile) fn written(spec: &BackendTrafficPolicySpec) -> Written<'_
 /// Reports every unsupported field, and a missing target.
 fn others(loaded: &Loaded, spec: &BackendTrafficPolicySpec, problems: &mut Vec<Problem>) {
     for field in unread(&loaded.json["spec"], "") {
-        let what = "only rate limits, retries, timeouts and maxParallelRequests (other settings are not supported)";
+        let what =
+            "only rate limits, retries, timeouts and maxParallelRequests (other settings are not supported)";
         problems.push(loaded.not_honoured(&format!("spec.{field}"), what));
     }
     if written(spec).is_empty() {

@@ -155,8 +155,9 @@ fn read(index: &Index<'_>, loaded: &Loaded, target: &PolicyTarget) -> Result<Tar
             Err((".sectionName", format!("the name of a rule of {name} (the route is not served)")))
         }
         (_, _, _) => {
-            let what =
-                format!("a Gateway or HTTPRoute of group {GATEWAY_GROUP}, or an AIGatewayRoute of group {AI_GROUP}");
+            let what = format!(
+                "a Gateway or HTTPRoute of group {GATEWAY_GROUP}, or an AIGatewayRoute of group {AI_GROUP}"
+            );
             Err((".kind", what))
         }
     }
@@ -238,7 +239,8 @@ fn others(loaded: &Loaded, problems: &mut Vec<Problem>) -> bool {
         if HARMLESS_FIELDS.contains(&field.as_str()) {
             problems.push(loaded.not_honoured(&path, "only jwt, apiKeyAuth and cors"));
         } else {
-            let what = "only jwt, apiKeyAuth and cors (other checks are not supported, so the targets are disabled)";
+            let what =
+                "only jwt, apiKeyAuth and cors (other checks are not supported, so the targets are disabled)";
             problems.push(loaded.problem(&path, "", what));
             whole = false;
         }

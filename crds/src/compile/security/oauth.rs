@@ -27,8 +27,7 @@ pub(in crate::compile) fn access(
         problems.push(loaded.not_honoured("spec.securityPolicy.mergeType", what));
     }
     if ext_auth.is_some() {
-        let what =
-            "only oauth and apiKeyAuth (extAuth is not supported, so the route is not served)";
+        let what = "only oauth and apiKeyAuth (extAuth is not supported, so the route is not served)";
         problems.push(loaded.problem("spec.securityPolicy.extAuth", "", what));
         return Err(Unchecked);
     }

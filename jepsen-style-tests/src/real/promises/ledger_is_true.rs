@@ -39,8 +39,7 @@ pub fn check(history: &History) -> Vec<String> {
             (requests..=most).contains(&booked.requests) && tokens <= booked.tokens
         };
         if !is_true {
-            wrong
-                .push(format!("{model}: {requests} full responses, {tokens} tokens, {truth:?}, {booked:?}"));
+            wrong.push(format!("{model}: {requests} full responses, {tokens} tokens, {truth:?}, {booked:?}"));
         }
     }
     wrong

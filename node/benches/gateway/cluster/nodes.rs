@@ -96,7 +96,10 @@ impl Nodes {
             }
             if start.elapsed() > PATIENCE {
                 let words: Vec<String> = self.processes.iter().map(Process::last_words).collect();
-                return Err(format!("fewer than three voters are ready after {PATIENCE:?}; {}", words.join("\n")));
+                return Err(format!(
+                    "fewer than three voters are ready after {PATIENCE:?}; {}",
+                    words.join("\n")
+                ));
             }
             sleep(Duration::from_millis(100)).await;
         }

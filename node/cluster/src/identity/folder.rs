@@ -38,7 +38,9 @@ impl Folder {
             Err(TryLockError::Error(source)) => return Err(FolderError::io("lock", path, source)),
         }
         let pid = format!("{}\n", std::process::id());
-        lock.set_len(0).and_then(|()| lock.write_all(pid.as_bytes())).map_err(failed("write the lock file in"))?;
+        lock.set_len(0)
+            .and_then(|()| lock.write_all(pid.as_bytes()))
+            .map_err(failed("write the lock file in"))?;
         Ok(Self { path: path.to_owned(), _lock: lock })
     }
 
@@ -118,7 +120,9 @@ pub enum FolderError {
         source: io::Error,
     },
     /// A file is corrupt.
-    #[error("{path} is corrupt: {why}. Restore it from a backup, or start as a new node with an empty folder")]
+    #[error(
+        "{path} is corrupt: {why}. Restore it from a backup, or start as a new node with an empty folder"
+    )]
     Damaged {
         /// The file's path.
         path: PathBuf,

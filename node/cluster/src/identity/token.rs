@@ -177,7 +177,9 @@ impl fmt::Debug for Pass {
 impl fmt::Display for Barred {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Unknown => f.write_str("the join token is not valid for this cluster; it may have been rotated"),
+            Self::Unknown => {
+                f.write_str("the join token is not valid for this cluster; it may have been rotated")
+            }
             Self::Expired { expires_s } => write!(f, "the join token expired at Unix time {expires_s}"),
         }
     }

@@ -106,7 +106,11 @@ where
         leader_commit: None,
     };
     let answer = raft.append_entries(request).await.map_err(|error| error.to_string())?;
-    if answer.is_success() { Ok(()) } else { Err(format!("the Raft log rejected the membership entry: {answer}")) }
+    if answer.is_success() {
+        Ok(())
+    } else {
+        Err(format!("the Raft log rejected the membership entry: {answer}"))
+    }
 }
 
 fn revision(position: LogPosition) -> Revision {

@@ -78,7 +78,8 @@ impl Install {
         let cluster = held.state.cluster_id();
         if self.cluster != [0; 16] && self.cluster != cluster {
             let [ours, theirs] = [self.cluster, cluster].map(u128::from_be_bytes);
-            let text = format!("expected a snapshot of cluster {ours:032x}, got one of cluster {theirs:032x}");
+            let text =
+                format!("expected a snapshot of cluster {ours:032x}, got one of cluster {theirs:032x}");
             return Err(io::Error::new(io::ErrorKind::InvalidData, text));
         }
         if held.head != self.head {

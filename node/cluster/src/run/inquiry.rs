@@ -60,7 +60,9 @@ impl Inquiry {
                 let answer = tokio::task::spawn_blocking(move || knows.get().map(|knows| knows(&question)));
                 match answer.await.map_err(Refusal::failed)? {
                     Some(answer) if answer.len() <= MOST_ANSWER_BYTES => Ok(Bytes::from(answer)),
-                    Some(answer) => Err(Refusal::Failed { why: format!("the response is too large: {} bytes", answer.len()) }),
+                    Some(answer) => Err(Refusal::Failed {
+                        why: format!("the response is too large: {} bytes", answer.len()),
+                    }),
                     None => Err(Refusal::Busy { what: "this node is starting".to_owned() }),
                 }
             }

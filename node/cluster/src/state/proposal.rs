@@ -49,7 +49,9 @@ impl fmt::Display for Proposal {
             Self::Found(founding) => write!(f, "cluster bootstrap by {}", founding.first),
             Self::Change(change) => write!(f, "a change to revision {} of the cluster", change.expects),
             Self::Register(asked) => write!(f, "registration of {}", asked.member),
-            Self::Arrive(arrival) => write!(f, "incarnation {} of node {}", arrival.incarnation, arrival.node),
+            Self::Arrive(arrival) => {
+                write!(f, "incarnation {} of node {}", arrival.incarnation, arrival.node)
+            }
             Self::Forget(farewell) => write!(f, "removal of node {}", farewell.node),
             Self::Record(_) => f.write_str("a history record"),
             Self::Edit(edits) | Self::AuditedEdit(edits, _) => write!(f, "{} resource edits", edits.len()),

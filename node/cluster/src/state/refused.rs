@@ -41,7 +41,9 @@ pub enum Refused {
         name: String,
     },
     /// A later incarnation is known, or the same one with another address. Two processes share one identity.
-    #[error("node {node} started as run {got}, but run {newest} is already known: do two processes use its data?")]
+    #[error(
+        "node {node} started as run {got}, but run {newest} is already known: do two processes use its data?"
+    )]
     OldIncarnation {
         /// The node ID.
         node: u64,

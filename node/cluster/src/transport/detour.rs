@@ -130,7 +130,8 @@ pub(crate) fn serve(handlers: &mut Handlers, peers: &Peers) {
     handlers.streamed(Method::Detour, move |_caller, mut messages: Messages| {
         let (peers, places) = (peers.clone(), Arc::clone(&places));
         async move {
-            let full = |_| Refusal::Busy { what: format!("{MOST_DETOURS} detours already go through this node") };
+            let full =
+                |_| Refusal::Busy { what: format!("{MOST_DETOURS} detours already go through this node") };
             let place = places.try_acquire_owned().map_err(full)?;
             let stream = asked_for(&peers, &mut messages).await?;
             let (heard, mut said) = stream.into_split();

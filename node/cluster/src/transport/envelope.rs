@@ -66,9 +66,7 @@ impl Call {
 
 /// Encodes a message.
 pub(crate) fn pack<T: Serialize>(message: &T) -> Bytes {
-    postcard::to_extend(message, vec![BODY])
-        .expect("postcard can serialize every message type")
-        .into()
+    postcard::to_extend(message, vec![BODY]).expect("postcard can serialize every message type").into()
 }
 
 /// Decodes a message.

@@ -134,8 +134,7 @@ impl Porter {
             return led(&self.doors.peers, link).await;
         }
         let seat = Arc::clone(&self.joiners).try_acquire_owned();
-        let seat =
-            seat.map_err(|_| io::Error::other(format!("{MOST_JOINERS} nodes are already joining")))?;
+        let seat = seat.map_err(|_| io::Error::other(format!("{MOST_JOINERS} nodes are already joining")))?;
         let config: Arc<ServerConfig> = Arc::clone(&tls.joiners);
         let link = self.link(start.into_stream(config).await?, address, seat)?;
         led(&self.doors.joiners, link).await
@@ -169,7 +168,9 @@ impl Connected for Link {
 impl Link {
     fn poll_stopped(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
         match self.stopped.as_mut().poll(cx) {
-            Poll::Ready(()) => Err(io::Error::new(io::ErrorKind::ConnectionAborted, "the server is stopping")),
+            Poll::Ready(()) => {
+                Err(io::Error::new(io::ErrorKind::ConnectionAborted, "the server is stopping"))
+            }
             Poll::Pending => Ok(()),
         }
     }

@@ -84,7 +84,9 @@ impl Tls {
         let shown = own.as_ref().map_or(issued, |own| &own.leaf);
         let mut roots = RootCertStore::empty();
         for root in own.iter().flat_map(|own| &own.roots).chain([authority]) {
-            roots.add(root.clone()).map_err(|why| UnusableKeys(format!("invalid root certificate: {why}")))?;
+            roots
+                .add(root.clone())
+                .map_err(|why| UnusableKeys(format!("invalid root certificate: {why}")))?;
         }
         let roots = Arc::new(roots);
         Ok(Self {

@@ -90,7 +90,8 @@ pub(super) fn explained(error: &io::Error) -> String {
 }
 
 /// The most likely cause of a TLS alert from the peer.
-pub(super) const NOT_OURS: &str = "the peer rejected this node's certificate; it may belong to another cluster";
+pub(super) const NOT_OURS: &str =
+    "the peer rejected this node's certificate; it may belong to another cluster";
 
 /// Checks that the certificate names `cluster`. Call this only after the chain has been verified.
 fn of_cluster(certificate: &CertificateDer<'_>, cluster: ClusterId) -> Result<(), Error> {

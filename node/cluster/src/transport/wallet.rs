@@ -99,9 +99,7 @@ fn write_up(up: &Up) -> Result<Bytes, Refusal> {
 fn read_up(message: &[u8]) -> Result<Up, Refusal> {
     let (kind, group, payload) = frame(message)?;
     if kind != BATCH {
-        return Err(Refusal::malformed(format!(
-            "expected a batch ({BATCH:#04x}), got type {kind:#04x}"
-        )));
+        return Err(Refusal::malformed(format!("expected a batch ({BATCH:#04x}), got type {kind:#04x}")));
     }
     let Command::Batches(batches) = decode_command(payload).map_err(Refusal::malformed)? else {
         return Err(Refusal::malformed("expected a batch, got another command"));

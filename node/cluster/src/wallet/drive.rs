@@ -378,7 +378,11 @@ impl Directory {
                 }
                 Outcome::Rejected(Rejected::OldIncarnation { newest }) => {
                     // The data folder was restored from an older copy.
-                    tracing::warn!(incarnation, newest, "this incarnation number was already used; skipping ahead");
+                    tracing::warn!(
+                        incarnation,
+                        newest,
+                        "this incarnation number was already used; skipping ahead"
+                    );
                     while incarnation <= newest {
                         incarnation = self.home().begin_again().map_err(io::Error::other)?;
                     }
@@ -411,7 +415,8 @@ impl Directory {
         let sent =
             stream::unfold(sent, |mut sent: mpsc::Receiver<Up>| async { Some((sent.recv().await?, sent)) });
         let downs = wallet::open(&self.peers, &target, sent, CONNECT).await;
-        let downs = downs.inspect_err(|error| tracing::debug!("cannot connect to the leader: {error}")).ok()?;
+        let downs =
+            downs.inspect_err(|error| tracing::debug!("cannot connect to the leader: {error}")).ok()?;
         Some(Open { leader, ups, downs })
     }
 

@@ -66,7 +66,9 @@ pub(super) async fn write(forward: &Forward, command: Command) -> Outcome {
             Ok(Written { applied: Applied::Quota(outcomes), .. }) => {
                 return outcomes.into_iter().next().unwrap_or_default();
             }
-            Ok(written) => tracing::info!("the cluster rejected a quota command; retrying: {:?}", written.applied),
+            Ok(written) => {
+                tracing::info!("the cluster rejected a quota command; retrying: {:?}", written.applied);
+            }
             Err(error) => tracing::info!("cannot write to the leader yet; retrying: {error}"),
         }
         if forward.is_over() {

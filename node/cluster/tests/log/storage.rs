@@ -97,7 +97,8 @@ async fn a_log_that_holds_less_than_was_committed_is_refused() {
     assert_eq!(Opened::on(&disk).await.unwrap().store.read_committed().await.unwrap(), Some(id(9)));
     disk.open().truncate_after(Some(8)).unwrap();
     let error = Opened::on(&disk).await.err().unwrap();
-    let says = format!("expected entries up to the committed entry {}, but the last entry is {}", id(9), id(8));
+    let says =
+        format!("expected entries up to the committed entry {}, but the last entry is {}", id(9), id(8));
     assert_eq!((error.kind(), error.to_string()), (io::ErrorKind::InvalidData, says));
 }
 

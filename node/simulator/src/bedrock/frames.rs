@@ -65,12 +65,12 @@ fn frame(headers: &[(&str, &str)], payload: &[u8]) -> Bytes {
         block.push(u8::try_from(name.len()).expect("header names are short constants"));
         block.extend_from_slice(name.as_bytes());
         block.push(TEXT);
-        block
-            .extend_from_slice(&u16::try_from(value.len()).expect("header values are short constants").to_be_bytes());
+        block.extend_from_slice(
+            &u16::try_from(value.len()).expect("header values are short constants").to_be_bytes(),
+        );
         block.extend_from_slice(value.as_bytes());
     }
-    let number =
-        |number: usize| u32::try_from(number).expect("a frame is smaller than 4 GiB").to_be_bytes();
+    let number = |number: usize| u32::try_from(number).expect("a frame is smaller than 4 GiB").to_be_bytes();
     let mut frame = Vec::new();
     frame.extend_from_slice(&number(12 + block.len() + payload.len() + 4));
     frame.extend_from_slice(&number(block.len()));

@@ -184,7 +184,10 @@ async fn the_machines_metadata() {
     let around =
         around(&[("AWS_EC2_METADATA_DISABLED", "false"), ("AWS_EC2_METADATA_SERVICE_ENDPOINT", &url)]);
     assert_eq!(shown(&around.find().await.unwrap()), ("ASIA1", "s1", Some("t1"), Some(UNTIL_S)));
-    assert!(around.find().await.unwrap_err().contains("no AWS credentials"), "version 1, without a token, is not asked");
+    assert!(
+        around.find().await.unwrap_err().contains("no AWS credentials"),
+        "version 1, without a token, is not asked"
+    );
     let asked = served.join().unwrap();
     assert_eq!(
         asked[..3],

@@ -201,14 +201,12 @@ impl Place {
                     request = request.header(name, value);
                 }
                 let request = request.body(Full::new(Bytes::new()));
-                let request = request.map_err(|error| format!("cannot build a request for {url}: {error}"))?;
+                let request =
+                    request.map_err(|error| format!("cannot build a request for {url}: {error}"))?;
                 (url.clone(), ask(request, TIMEOUT, way).await?)
             }
             (None, None) => {
-                return Err(
-                    "unsupported credential_source: expected file, url or environment_id"
-                        .to_owned(),
-                );
+                return Err("unsupported credential_source: expected file, url or environment_id".to_owned());
             }
         };
         match self.format.as_ref().and_then(|format| format.subject_token_field_name.as_ref()) {
@@ -216,7 +214,9 @@ impl Place {
             Some(name) => {
                 let answer: Value = serde_json::from_str(&text).unwrap_or_default();
                 let token = answer.get(name).and_then(Value::as_str);
-                token.map(str::to_owned).ok_or_else(|| format!("{from} is not JSON with a string field {name}"))
+                token
+                    .map(str::to_owned)
+                    .ok_or_else(|| format!("{from} is not JSON with a string field {name}"))
             }
         }
     }

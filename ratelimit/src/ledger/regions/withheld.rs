@@ -53,10 +53,7 @@ impl Ledger {
         }
         let sum = reserved.values().copied().fold(0, Amount::saturating_add);
         if sum > budget.limit || sum > 0 && matches!(budget.window, Window::Rolling(_)) {
-            return Err(Rejected::invalid(
-                "reserved",
-                "a total of at most the limit, and no rolling window",
-            ));
+            return Err(Rejected::invalid("reserved", "a total of at most the limit, and no rolling window"));
         }
         self.regions.reserved.insert(id, reserved.clone());
         self.regions.reserved.retain(|id, all| !all.is_empty() && self.budgets.contains_key(id));

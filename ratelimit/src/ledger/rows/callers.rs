@@ -40,8 +40,7 @@ impl Callers {
         if let Some(known) = self.known.get(text) {
             return *known;
         }
-        let id =
-            TextId::try_from(self.texts.len()).expect("each name adds at most two texts");
+        let id = TextId::try_from(self.texts.len()).expect("each name adds at most two texts");
         self.texts.push(Arc::clone(text));
         self.known.insert(Arc::clone(text), id);
         id

@@ -252,7 +252,9 @@ impl Reporter {
     /// The amount held in each lease. Panics if a lease's counters violate invariant 2.
     pub(super) fn held(&self) -> BTreeMap<LeaseId, crate::unit::Amount> {
         let leases = self.entries.iter().flatten().flat_map(|entry| &entry.leases);
-        let held = |tracked: &tracked::TrackedLease| tracked.leased.balance.lease.parts().held().expect("invariant 2");
+        let held = |tracked: &tracked::TrackedLease| {
+            tracked.leased.balance.lease.parts().held().expect("invariant 2")
+        };
         leases.filter_map(|tracked| Some((tracked.id()?, held(tracked)))).collect()
     }
 }

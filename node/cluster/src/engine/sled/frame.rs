@@ -86,10 +86,7 @@ pub(super) fn entry_values(record: &Record, before: u32) -> Result<(Vec<Vec<u8>>
     let length = u32::try_from(record.body.len()).ok().filter(|_| record.body.len() <= MAX_BODY_BYTES);
     let Some(length) = length else {
         let came = record.body.len();
-        return Err(format!(
-            "entry {}: expected at most {MAX_BODY_BYTES} bytes, got {came}",
-            record.index
-        ));
+        return Err(format!("entry {}: expected at most {MAX_BODY_BYTES} bytes, got {came}", record.index));
     };
     let chain = chain(record, before);
     let (in_head, rest) = record.body.split_at(record.body.len().min(PART_BYTES - HEAD_BYTES));
@@ -217,9 +214,5 @@ fn checked(bytes: &[u8]) -> Result<&[u8], Damage> {
         return Err(format!("expected a 4-byte checksum, got {} bytes", bytes.len()));
     };
     let (expected, sum) = (u32::from_le_bytes(*expected), crc32fast::hash(rest));
-    if expected == sum {
-        Ok(rest)
-    } else {
-        Err(format!("expected checksum {expected:08x}, got {sum:08x}"))
-    }
+    if expected == sum { Ok(rest) } else { Err(format!("expected checksum {expected:08x}, got {sum:08x}")) }
 }

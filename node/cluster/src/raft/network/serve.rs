@@ -86,7 +86,9 @@ fn serve_votes(handlers: &mut Handlers, Served { raft, abstention, .. }: &Served
             let (raft, abstains) = (raft.clone(), abstention.lacks(&raft).is_some());
             async move {
                 if abstains {
-                    return Err(Refusal::Busy { what: "this node lost log entries and cannot vote yet".to_owned() });
+                    return Err(Refusal::Busy {
+                        what: "this node lost log entries and cannot vote yet".to_owned(),
+                    });
                 }
                 let asked = candidacy(caller, &message)?;
                 let answer =

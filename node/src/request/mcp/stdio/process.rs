@@ -105,7 +105,9 @@ impl Process {
         loop {
             let mut line = String::new();
             match lines.read_line(&mut line).await {
-                Ok(0) | Err(_) => return Err("the MCP server exited before responding to `initialize`".to_owned()),
+                Ok(0) | Err(_) => {
+                    return Err("the MCP server exited before responding to `initialize`".to_owned());
+                }
                 Ok(_) => {}
             }
             let Ok(message) = Message::read(line.as_bytes()) else { continue };
@@ -150,8 +152,12 @@ impl Process {
                 let answer = if method == "ping" {
                     Message::result(id, &json!({}))
                 } else {
-                    Fault::new(http::StatusCode::OK, UNKNOWN_METHOD, "requests to the client are not supported")
-                        .to_json(Some(id))
+                    Fault::new(
+                        http::StatusCode::OK,
+                        UNKNOWN_METHOD,
+                        "requests to the client are not supported",
+                    )
+                    .to_json(Some(id))
                 };
                 let _it_may_have_ended = self.say(answer).await;
             }

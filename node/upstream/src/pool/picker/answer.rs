@@ -76,8 +76,9 @@ impl Answer {
                 let code = status.map_or(0, |status| status.code);
                 let status = u16::try_from(code).ok().and_then(|code| StatusCode::from_u16(code).ok());
                 let status = status.filter(|status| status.is_client_error() || status.is_server_error());
-                let status =
-                    status.ok_or_else(|| Unpicked::Silent(format!("the picker returned non-error status {code}")))?;
+                let status = status.ok_or_else(|| {
+                    Unpicked::Silent(format!("the picker returned non-error status {code}"))
+                })?;
                 return Err(Unpicked::Refused { status, body });
             }
             // A timeout extension, or a message about trailers, which are never sent.

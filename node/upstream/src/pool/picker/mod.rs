@@ -105,7 +105,8 @@ impl Picker {
     /// Asks the picker for endpoints, with a timeout.
     pub(crate) async fn pick(&self, question: &Question<'_>) -> Result<Picked, Unpicked> {
         let asked = tokio::time::timeout(PATIENCE, self.ask(question)).await;
-        asked.unwrap_or_else(|_| Err(Unpicked::Silent(format!("no response within {} s", PATIENCE.as_secs()))))
+        asked
+            .unwrap_or_else(|_| Err(Unpicked::Silent(format!("no response within {} s", PATIENCE.as_secs()))))
     }
 
     async fn ask(&self, question: &Question<'_>) -> Result<Picked, Unpicked> {
