@@ -1,4 +1,4 @@
-//! Everything that a request needs, in one value that is shared by all of them.
+//! The node-wide state that all requests share.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -15,32 +15,32 @@ use crate::identity::key_sets::KeySets;
 use crate::member::Member;
 use crate::telemetry::Telemetry;
 
-/// Limits to what one client may make this node hold.
+/// Limits on the resources that clients can occupy on this node.
 #[derive(Debug)]
 pub(crate) struct Limits {
-    /// The largest body where no listener says otherwise.
+    /// The max size of a request body, unless the listener sets another.
     pub(crate) body_bytes: usize,
-    /// All of them together.
+    /// Limits the total size of all request bodies.
     pub(crate) body_memory: Arc<BodyMemory>,
-    /// How long a client may leave its connection without a request, or its answer untaken.
+    /// How long a client may stay idle, or stop reading its response.
     pub(crate) client_timeout: Duration,
-    /// How long a request may wait for the cluster's word on its budgets.
+    /// How long a request may wait for the cluster to grant a lease. None derives it from the round-trip time.
     pub(crate) admission_wait: Option<Duration>,
-    /// How long it may wait for what others hold.
+    /// How long a request may wait for quota that other requests have reserved.
     pub(crate) held_wait: Duration,
-    /// Those who do so for longer than for the cluster's word: others must find room to run.
+    /// Limits how many requests wait longer than `admission_wait`, so that slots remain for other requests.
     pub(crate) patient: Semaphore,
 }
 
 impl Limits {
-    /// The largest body of a request whose listener says this of it: never more than all of them together may have.
+    /// The max body size on a listener with the given limit. It never exceeds the total body memory.
     pub(crate) fn body_bytes(&self, of_listener: Option<u64>) -> usize {
         let wanted = of_listener.map(|bytes| usize::try_from(bytes).unwrap_or(usize::MAX));
         wanted.unwrap_or(self.body_bytes).min(self.body_memory.limit())
     }
 }
 
-/// One node's gateway.
+/// The shared state of one node's request pipeline.
 pub(crate) struct Gateway {
     pub(crate) config: Config,
     pub(crate) member: Arc<Member>,
@@ -54,18 +54,18 @@ pub(crate) struct Gateway {
     pub(crate) started: Instant,
 }
 
-/// Unless it is set, a request waits for its leases for so long, and for so many round trips: a batch takes two, and its own may
-/// come after one that is under way, a recall, and a question again.
+/// The default admission wait: a fixed time plus a number of round trips. A lease batch takes two round trips, and a
+/// request may have to wait for a batch in flight, a lease recall and a retry.
 const ADMISSION_WAIT: (Duration, u32) = (Duration::from_millis(250), 10);
 
 impl Gateway {
-    /// How long a request waits for the cluster.
+    /// How long a request waits for the cluster to grant a lease.
     pub(crate) fn admission_wait(&self) -> Duration {
         let measured = || ADMISSION_WAIT.0 + ADMISSION_WAIT.1 * self.member.node.round_trip();
         self.limits.admission_wait.unwrap_or_else(measured)
     }
 
-    /// Milliseconds since this node started: the time of breakers. Never 0, which they read as "not set".
+    /// Milliseconds since this node started: the clock of circuit breakers. Never 0, which they treat as unset.
     pub(crate) fn elapsed_ms(&self) -> u64 {
         u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX).saturating_add(1)
     }

@@ -5,9 +5,9 @@
 //!   http     key/JWT    rule    reserve   dialect    backend    bytes    usage   ledger
 //! ```
 //!
-//! Model calls, HTTPRoute requests and MCP messages are kinds of request ([`accept::Kind`]). They share authentication,
-//! routing, admission, the upstream call and settlement. Only model calls are translated and metered. The response body owns
-//! the reservation and every permit until its last byte.
+//! Model calls, HTTPRoute requests and MCP messages are the three kinds of request ([`accept::Kind`]). They share
+//! authentication, routing, admission, the upstream call and settlement. Only model calls are translated and metered.
+//! The response body owns the reservation and every permit until its last byte.
 
 pub(crate) mod accept;
 mod admit;
@@ -64,7 +64,7 @@ pub(crate) async fn answer(gateway: &Arc<Gateway>, mut incoming: Incoming) -> Re
     trail.label(response)
 }
 
-/// Carries one request from the socket to the ledger. Start reading here.
+/// Runs a request through the pipeline, from the socket to the ledger. Start reading here.
 async fn serve(
     reading: Reading<'_>,
     incoming: Incoming,

@@ -10,15 +10,15 @@ use super::body_memory::{Held, NoRoom};
 use crate::request::gateway::Limits;
 use crate::request::refusal::Refusal;
 
-/// A body that has not arrived whole by then is given up: a slow client must not hold memory for ever.
+/// The time limit for receiving a complete body, so that a slow client cannot hold memory forever.
 const BODY_TIMEOUT: Duration = Duration::from_mins(1);
 
-/// Memory that is set aside on the word of a client, before the bytes are here.
+/// The most memory that is allocated from `Content-Length` alone, before the data arrives.
 const SET_ASIDE: usize = 1024 * 1024;
 
 /// Reads at most `max_bytes`. The memory stays accounted for until the returned guard is dropped.
 ///
-/// `authenticate` runs before a second chunk is buffered, so that unknown callers cannot occupy memory.
+/// `authenticate` runs before a second chunk is buffered, so that unauthenticated clients cannot occupy memory.
 pub(crate) async fn read(
     body: IncomingBody,
     limits: &Limits,
@@ -31,15 +31,15 @@ pub(crate) async fn read(
     Ok((body, arriving.held))
 }
 
-/// A body on its way in.
+/// Reads a body and accounts for its memory.
 struct Arriving {
     body: IncomingBody,
     held: Held,
 }
 
 impl Arriving {
-    /// Collects the body; the usual one, which came in a single piece, is not copied. Others are asked for what makes them
-    /// welcome before more is taken.
+    /// Collects the body. A single-chunk body, the common case, is not copied. For any other, `authenticate` runs after
+    /// the first chunk.
     async fn collect(
         &mut self,
         limit: usize,

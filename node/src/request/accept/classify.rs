@@ -13,7 +13,7 @@ use crate::config::Active;
 use crate::request::mcp::{self, ErrorFormat, MetadataDocument};
 use crate::request::refusal::Refusal;
 
-/// What is known of a request from its head.
+/// What the request line and headers determine about a request.
 pub(crate) struct Classified {
     /// None if no Gateway serves the host on this port.
     pub(crate) door: Option<Door>,
@@ -26,12 +26,12 @@ pub(crate) struct Classified {
     pub(crate) mcp_errors: Option<ErrorFormat>,
 }
 
-/// What a request asks for. All but `Upstream` are served from the configuration.
+/// The resource that a request addresses. All but `Upstream` are served from the configuration.
 pub(crate) enum Asked {
     Upstream(Called),
-    /// The model list, or one model of it.
+    /// The model list, or a single model.
     Models {
-        /// None if the path does not name a dialect; then the headers do.
+        /// None if the path does not determine the dialect. The headers then do.
         dialect: Option<Dialect>,
         one: Option<String>,
     },
@@ -40,7 +40,7 @@ pub(crate) enum Asked {
     Preflight(Box<Response<()>>),
 }
 
-/// What the path says about a request for an upstream.
+/// What the path determines about a request that goes to an upstream.
 pub(crate) struct Called {
     pub(crate) kind: Kind,
     /// The model and the streaming mode, for APIs that have them in the path.
@@ -88,7 +88,7 @@ pub(crate) fn classify(config: &Active, incoming: &Incoming) -> Classified {
     Classified { door, asked, dialect, cors, mcp_errors }
 }
 
-/// The HTTPRoute or MCPRoute rule that takes the request, if any.
+/// The HTTPRoute or MCPRoute rule that serves the request, if any.
 fn http_route<B>(
     config: &Active,
     door: Door,
@@ -105,8 +105,8 @@ fn http_route<B>(
     models.is_none_or(|models| models < found.nearness).then_some(found)
 }
 
-/// Reads method and path. Base URLs with and without `/v1` both work: clients append either form to what they are given.
-/// Google's clients append `/v1beta`, or a project in front.
+/// Matches the method and path against the model APIs. Base URLs work with and without `/v1`, because SDKs differ in
+/// whether they append it. Google's SDKs append `/v1beta` or a project prefix.
 fn model_endpoint<B>(request: &Request<B>) -> Result<Asked, Refusal> {
     let (method, path) = (request.method(), request.uri().path());
     let (anthropic, rest) = match path.strip_prefix("/anthropic") {
@@ -173,7 +173,7 @@ fn only((method, path): (&Method, &str), expected: Method, asked: Asked) -> Resu
     }
 }
 
-/// `{model}:generateContent`, the same streamed, or only counted.
+/// Parses `{model}:generateContent`, `{model}:streamGenerateContent` and `{model}:countTokens`.
 fn generated(below_models: &str) -> Option<Called> {
     let (model, verb) = below_models.rsplit_once(':')?;
     let (endpoint, stream) = match verb {
@@ -186,7 +186,7 @@ fn generated(below_models: &str) -> Option<Called> {
     Some(Called { kind: Kind::Model(endpoint), named })
 }
 
-/// What follows a path prefix of Google's: `/v1beta` of the Gemini API, or Vertex AI's version, project and publisher.
+/// Strips the Gemini API's `/v1beta` prefix, or Vertex AI's version, project and publisher. None for other paths.
 fn strip_google(path: &str) -> Option<&str> {
     const PUBLISHER: &str = "/publishers/google";
     if let Some(at) = path.find(PUBLISHER) {
@@ -195,12 +195,12 @@ fn strip_google(path: &str) -> Option<&str> {
     ["/v1beta1", "/v1beta"].iter().find_map(|version| path.strip_prefix(version))
 }
 
-/// The dialect to answer in, also when nothing could be made of the path.
+/// The dialect of the response, even if the path is unknown.
 fn dialect(asked: &Result<Asked, Refusal>, headers: &HeaderMap) -> Dialect {
     match asked {
         Ok(Asked::Upstream(Called { kind: Kind::Model(endpoint), .. })) => endpoint.dialect(),
         Ok(Asked::Models { dialect: Some(dialect), .. }) => *dialect,
-        // The dialects list models under one path; only Anthropic's and Google's clients send these headers.
+        // All dialects list models at the same path. Only Anthropic's and Google's SDKs send these headers.
         Ok(_) | Err(_) => {
             if headers.contains_key("anthropic-version") {
                 Dialect::Anthropic

@@ -1,4 +1,4 @@
-//! Pages of other sites: a browser asks first whether they may call, and shows them no answer that does not say so.
+//! CORS: responds to preflight requests and adds the `Access-Control-*` headers to other responses.
 
 use std::sync::Arc;
 
@@ -7,13 +7,14 @@ use tollgate_crds::{Cors, Door, HttpFound};
 
 use crate::config::Active;
 
-/// What was said for a page.
+/// A request's origin and the CORS policy that allows it.
 pub(crate) struct Allowed {
     cors: Arc<Cors>,
     origin: HeaderValue,
 }
 
-/// The policy that allows the request's origin: that of its HTTPRoute or MCPRoute, else one of the listener's model routes.
+/// Finds a policy that allows the request's origin. The policy of its HTTPRoute or MCPRoute comes first, then those of
+/// the listener's model routes.
 pub(crate) fn of(
     config: &Active,
     door: Option<Door>,
@@ -28,13 +29,13 @@ pub(crate) fn of(
     Some(Allowed { cors: Arc::clone(cors), origin: origin.clone() })
 }
 
-/// Whether a browser only asks.
+/// Whether the request is a CORS preflight.
 pub(crate) fn is_question(method: &Method, headers: &HeaderMap) -> bool {
     method == Method::OPTIONS && headers.contains_key(header::ACCESS_CONTROL_REQUEST_METHOD)
 }
 
 impl Allowed {
-    /// The answer to a browser's question.
+    /// Builds the response to a preflight request.
     pub(crate) fn answer(&self) -> Response<()> {
         let mut response = Response::new(());
         *response.status_mut() = StatusCode::NO_CONTENT;
@@ -49,7 +50,7 @@ impl Allowed {
         response
     }
 
-    /// Lets the page read an answer.
+    /// Adds the headers that let the origin read the response.
     pub(crate) fn write(self, headers: &mut HeaderMap) {
         headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, self.origin);
         headers.append(header::VARY, HeaderValue::from_static("origin"));

@@ -9,7 +9,7 @@ use http::{HeaderMap, header};
 use super::body_memory::{Held, NoRoom};
 use crate::request::refusal::Refusal;
 
-/// Decompressed between two checks of the limits.
+/// The number of bytes to decompress between two checks of the limits.
 const STEP_BYTES: u64 = 64 * 1024;
 
 /// A supported `Content-Encoding`.
@@ -20,7 +20,7 @@ pub(super) enum Encoding {
 }
 
 impl Encoding {
-    /// Reads the header and removes it, since backends receive the plain body.
+    /// Reads the header and removes it, because backends receive the decompressed body.
     pub(super) fn take(headers: &mut HeaderMap) -> Result<Self, Refusal> {
         let header::Entry::Occupied(entry) = headers.entry(header::CONTENT_ENCODING) else {
             return Ok(Self::Identity);

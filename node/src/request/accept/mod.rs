@@ -1,7 +1,7 @@
 //! Accept: classifies a request and checks that it is complete and well-formed.
 //!
 //! The body of a model call is read here, once, and only the fields that routing and admission need are parsed. Other kinds
-//! leave their body unread until the caller is authenticated.
+//! leave their body unread until the client is authenticated.
 
 mod body;
 pub(crate) mod body_memory;
@@ -33,17 +33,18 @@ use body_memory::Held;
 use classify::Called;
 use encoding::Encoding;
 
-/// What rules match the model by: set from the body, over whatever the client sent under this name.
+/// The header by which rules match the model. It is set from the body and replaces any value that the client sent.
 pub(crate) const MODEL_HEADER: HeaderName = HeaderName::from_static("x-ai-eg-model");
 
-/// Names end up in logs, labels and the ledger, which keep them.
+/// Model names are stored in logs, metric labels and the ledger, so their length is limited.
 pub(crate) const LONGEST_MODEL: usize = 256;
-/// A request as it came off a listener.
+
+/// A request as received from a listener.
 pub(crate) struct Incoming {
     pub(crate) request: Request<IncomingBody>,
     pub(crate) peer: SocketAddr,
     pub(crate) entrance: Entrance,
-    /// Whom the client wanted to reach when it began TLS; in lower case.
+    /// The TLS server name (SNI), in lower case.
     pub(crate) named: Option<Arc<str>>,
 }
 
@@ -79,7 +80,7 @@ pub(crate) struct Accepted {
     _held: Held,
 }
 
-/// The part of a request that is still on the client's connection.
+/// The part of a request that has not been read from the client's connection yet.
 pub(crate) struct UnreadBody {
     pub(crate) body: IncomingBody,
     /// Set if the client asks to switch protocols, for example to WebSocket.
@@ -94,7 +95,7 @@ pub(crate) struct Reading<'a> {
     pub(crate) door: Option<Door>,
 }
 
-/// Takes the request apart, and reads and inspects the body of a model call.
+/// Splits the request into its parts. For a model call, also reads and inspects the body.
 pub(crate) async fn read(
     incoming: Incoming,
     Called { kind, named }: Called,
@@ -156,7 +157,7 @@ async fn read_model_body(
     match encoding {
         Encoding::Identity => Ok((body, memory)),
         Encoding::Gzip => {
-            // A small body can expand to the limit: only authenticated callers may cause that work.
+            // A small body can expand up to the limit, so authenticate the client before decompressing.
             identify::may_enter(&gateway.key_sets, config, door, request).await?;
             encoding::gunzip(body, max_bytes, limits.body_memory.hold()).await
         }
@@ -195,12 +196,12 @@ pub(crate) fn host_of(uri: &Uri, headers: &HeaderMap) -> String {
     without_port.to_ascii_lowercase()
 }
 
-/// Without it Google's API sends a stream as one long list.
+/// Whether the query has `alt=sse`. Without it, Google's API streams one JSON array instead of events.
 fn asks_events(uri: &Uri) -> bool {
     uri.query().unwrap_or_default().split('&').any(|pair| pair == "alt=sse")
 }
 
-/// A model name that no header can hold can match no rule either.
+/// A model name that is not a valid header value cannot match any rule, so it is an unknown model.
 fn set_model(headers: &mut HeaderMap, model: &str) -> Result<(), Refusal> {
     let value = HeaderValue::from_str(model)
         .map_err(|_| Refusal::UnknownModel { model: model.escape_default().to_string() })?;

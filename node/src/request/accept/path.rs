@@ -1,10 +1,10 @@
-//! Paths as upstreams read them, so that a rule for `/admin` takes all that leads there: `//admin`, `/x/../admin`, `/%61dmin`
-//! (RFC 3986, 6.2.2 and 5.2.4; double slashes as Envoy Gateway merges them).
+//! Normalizes request paths, so that a rule for `/admin` also matches `//admin`, `/x/../admin` and `/%61dmin`. This
+//! follows RFC 3986, sections 6.2.2 and 5.2.4. Repeated slashes are merged, as in Envoy Gateway.
 
 use http::Uri;
 use http::uri::PathAndQuery;
 
-/// Writes a path in its plain form. What is no path stays.
+/// Normalizes the path of `uri`. A request target that is not a path, such as `*`, is left unchanged.
 pub(crate) fn make_plain(uri: &mut Uri) {
     let Some(path) = plain(uri.path()) else { return };
     let whole = uri.query().map_or_else(|| path.clone(), |query| format!("{path}?{query}"));
@@ -15,7 +15,7 @@ pub(crate) fn make_plain(uri: &mut Uri) {
     }
 }
 
-/// The plain form; none if it has that already.
+/// Returns the normalized path, or None if it needs no change.
 fn plain(path: &str) -> Option<String> {
     let is_plain = !path.contains('%') && !path.contains("//") && !path.contains("/.");
     if is_plain || !path.starts_with('/') {
@@ -25,13 +25,13 @@ fn plain(path: &str) -> Option<String> {
     Some(resolved(&decoded)).filter(|plain| plain != path)
 }
 
-/// As an upstream reads it that takes an escaped slash for a slash; none if it has none.
+/// Returns the path as seen by an upstream that treats `%2F` and `%5C` as `/`. None if it contains neither.
 pub(crate) fn with_slashes(path: &str) -> Option<String> {
     let decoded = decoded(path, |byte| byte == b'/' || byte == b'\\');
     (decoded != path).then(|| resolved(&decoded.replace('\\', "/")))
 }
 
-/// With those bytes written as they are that `is_free` names, and all other escapes in large letters.
+/// Decodes the escapes that `should_decode` selects, and converts all other escapes to upper case.
 fn decoded(path: &str, is_free: impl Fn(u8) -> bool) -> String {
     let mut text = String::with_capacity(path.len());
     let mut rest = path;
@@ -56,7 +56,7 @@ fn decoded(path: &str, is_free: impl Fn(u8) -> bool) -> String {
     text
 }
 
-/// Without empty segments and dots.
+/// Removes empty segments and resolves `.` and `..`.
 fn resolved(path: &str) -> String {
     let mut segments: Vec<&str> = Vec::new();
     for segment in path.split('/') {
@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn all_ways_to_a_place_are_one() {
+    fn equivalent_paths_have_one_normal_form() {
         #[rustfmt::skip]
         let rows = [
             ("/admin/a",             "/admin/a"),
@@ -90,7 +90,7 @@ mod tests {
             ("/admin/a/b/..",        "/admin/a/"),
             ("/admin/a/.",           "/admin/a/"),
             ("/..",                  "/"),
-            ("/a%2fb",               "/a%2Fb"),       // a slash in a name is none between names
+            ("/a%2fb",               "/a%2Fb"),       // an escaped slash is not a separator
             ("/v1/models/a%2Fb",     "/v1/models/a%2Fb"),
             ("/100%",                "/100%"),
             ("/%zz/%é",              "/%zz/%é"),
@@ -100,7 +100,7 @@ mod tests {
         for (path, want) in rows {
             let got = plain(path).unwrap_or_else(|| path.to_owned());
             assert_eq!(got, want, "{path}");
-            assert_eq!(plain(&got), None, "{path}: once is enough");
+            assert_eq!(plain(&got), None, "{path}: normalizing is idempotent");
         }
         let mut uri = Uri::from_static("http://h/x/../admin?a=/../b");
         make_plain(&mut uri);
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn escaped_slashes_may_be_slashes() {
+    fn escaped_slashes_are_decoded_as_separators() {
         for (path, want) in
             [("/x/..%2Fadmin", Some("/admin")), ("/%5cadmin", Some("/admin")), ("/a%20b", None)]
         {

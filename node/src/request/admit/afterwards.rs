@@ -1,5 +1,7 @@
-//! Limits that hold one unit for a request, and count what it took when it has ended: as Envoy's do, which let the request that
-//! passes them go to its end. What is left of them is taken, and nothing is owed.
+//! Settles a reservation, including limits that reserve one unit at admission and charge the actual usage at the end.
+//!
+//! As in Envoy, the request that exceeds such a limit runs to completion. It is charged at most the remaining balance,
+//! so no debt is carried over.
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -13,13 +15,13 @@ use tollgate_ratelimit::{Row, Usage};
 use crate::member::Member;
 use crate::quota::{self, Account};
 
-/// What is charged, budget by budget.
+/// The amount charged to each budget.
 pub(super) type Charged = SmallVec<[Amount; 8]>;
 
-/// What is left may change while it is taken: it is looked at anew, so often.
+/// The balance can change concurrently, so it is read again up to this many times.
 const MOST_TRIES: u32 = 8;
 
-/// Books a request, if need be a moment later.
+/// Settles a request. If the reservation must be extended first, this happens in a background task.
 pub(super) fn settle(
     member: &Arc<Member>,
     mut reservation: Reservation,
@@ -47,7 +49,7 @@ pub(super) fn settle(
     });
 }
 
-/// As much of it as there is.
+/// Extends the reservation for one budget by `shortfall`, or by as much as is available.
 async fn take(
     member: &Member,
     reservation: &mut Reservation,

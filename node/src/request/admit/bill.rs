@@ -1,4 +1,5 @@
-//! What a request comes to in each unit that budgets count: at most, before it is sent, and in fact, when it has ended.
+//! Computes what a request costs in each budget's unit: the maximum before it is sent, and the actual amount after it
+//! ends.
 
 use std::sync::Arc;
 
@@ -14,40 +15,40 @@ use tollgate_ratelimit::{Certainty, Row, Usage};
 use crate::request::meter::{self, Counted};
 use crate::telemetry::unpriced;
 
-/// What a request is counted by.
+/// The inputs for pricing a request at one candidate.
 #[derive(Clone, Copy)]
 pub(crate) struct Bill<'a> {
-    /// The model that the client asked for.
+    /// The model that the client requested.
     pub(crate) model: &'a str,
     pub(crate) rule: &'a Rule,
     pub(crate) candidate: &'a Candidate,
-    /// In force when the request was admitted; none where nobody knows one.
+    /// The price in effect at admission. None if the model has no known price.
     pub(crate) price: Option<&'a Arc<Price>>,
-    /// What else the provider bills by.
+    /// Other options that affect the price, such as the service tier.
     terms: Terms,
-    /// The most that the provider is held for searching.
+    /// The number of provider searches to reserve for.
     searches: Searches,
-    /// Whether any of the input may be sound or images.
+    /// Whether the input may contain audio or images.
     has_media: bool,
 }
 
-/// Why an amount can't be told.
+/// Why an amount cannot be computed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum NoAmount {
-    /// A budget of cost, and a model without a price.
+    /// The budget limits cost, but the model has no price.
     NoPrice,
-    /// A budget's expression fails.
+    /// The budget's cost expression failed.
     Fails(String),
 }
 
-/// A request that takes this much input, and up to `output` tokens beside those that no cap counts for.
+/// The max usage of a request: its input bound, `output` tokens, and any output that a cap does not apply to.
 pub(crate) fn at_most(bound: Bound, output: u64) -> Usage {
     let (input, output) = (bound.input, output.saturating_add(bound.made));
     Usage { input, output, total: input.saturating_add(output), ..Usage::default() }
 }
 
 impl<'a> Bill<'a> {
-    /// For a candidate, by a price that was found for it.
+    /// Creates a bill for a candidate of `rule`, with that candidate's price.
     pub(crate) fn new(
         rule: &'a Rule,
         model: &'a str,
@@ -64,27 +65,27 @@ impl<'a> Bill<'a> {
         }
     }
 
-    /// The same for a request that is served under these terms: those that its client asks for, until the answer says others.
+    /// Sets the billing terms: those that the client requested, until the response reports different ones.
     pub(crate) fn under(self, terms: Terms) -> Self {
         let geo = terms.geo.or(self.candidate.backend.place());
         Self { terms: Terms { geo, ..terms }, ..self }
     }
 
-    /// The same for a request whose provider searches so often, and that may have more than text.
+    /// Sets the number of provider searches and whether the input may contain media.
     pub(crate) fn holding(self, searches: Searches, has_media: bool) -> Self {
         Self { searches, has_media, ..self }
     }
 
-    /// The most that the request may cost in nano-dollars. None: no price is known.
+    /// The max cost of the request, in nano-dollars. None if no price is known.
     pub(crate) fn most_cost(&self, most: &Usage) -> Option<Amount> {
         let Self { searches, has_media, .. } = *self;
         let most = Most { input: most.input, output: most.output, searches, has_media };
         let bound = |prices: &Prices| prices.bound(&most);
-        // Who asks for a cheaper tier may be served as usual.
+        // A request for a cheaper tier may still be served, and billed, at the default tier.
         self.price.map(|price| bound(&price.under(self.terms)).max(bound(&price.prices)))
     }
 
-    /// The most that a budget may be charged for a request of at most `most`.
+    /// The max amount that `budget` can be charged for a request with at most `max_usage`.
     pub(crate) fn bound(&self, budget: &KeptBudget, most: &Usage) -> Result<Amount, NoAmount> {
         if budget.holding != Holding::Most {
             return Ok(1);
@@ -96,12 +97,12 @@ impl<'a> Bill<'a> {
             Unit::TotalTokens => most.total,
             Unit::Cost => match self.most_cost(most) {
                 Some(cost) => cost,
-                // Nothing costs nothing, whatever the price.
+                // A request without tokens is free, so it needs no price.
                 None if is_enforced(budget) && most.total > 0 => return Err(NoAmount::NoPrice),
                 None => 0,
             },
             Unit::Expression(_) => {
-                // An expression may weigh kinds of tokens apart, and which of them it will be is not known.
+                // An expression may weight token types differently. The mix is not known yet, so take the worst case.
                 let cached = Usage { cached_input: most.input, reasoning: most.output, ..*most };
                 let created = Usage { cache_creation_input: most.input, ..*most };
                 let values = [most, &cached, &created].map(|usage| self.evaluate(budget, usage));
@@ -111,7 +112,7 @@ impl<'a> Bill<'a> {
         Ok(amount)
     }
 
-    /// What a budget is charged. None: nobody can tell, and what was held counts.
+    /// The amount to charge `budget`. None if it cannot be computed, in which case the reserved amount is charged.
     pub(crate) fn actual(&self, budget: &KeptBudget, counted: &Counted) -> Option<Amount> {
         if budget.holding == Holding::Returned {
             return Some(0);
@@ -131,12 +132,12 @@ impl<'a> Bill<'a> {
         }
     }
 
-    /// Nano-dollars; nothing where no price is known.
+    /// The cost in nano-dollars, or 0 if no price is known.
     fn cost(&self, counted: &Counted) -> Amount {
         self.price.map_or(0, |price| price.under(self.terms).cost(&counted.usage, &counted.aside))
     }
 
-    /// The request as a row of the ledger.
+    /// Builds the request's ledger row.
     pub(crate) fn row(&self, counted: &Counted) -> Row {
         let Counted { usage, certainty, .. } = *counted;
         if self.price.is_none() && usage.total > 0 {
@@ -156,16 +157,16 @@ impl<'a> Bill<'a> {
         }
     }
 
-    /// Names the text that the price was read from; 0 for none.
+    /// A hash of the price version, or 0 if there is no price.
     pub(crate) fn prices(&self) -> u32 {
-        // FNV-1a: the ledger keeps a number, and the same text has the same one on every node.
+        // FNV-1a: the ledger stores a number, which must be the same on every node.
         let hash = |hash: u32, byte: u8| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);
         self.price.map_or(0, |price| price.version.bytes().fold(0x811c_9dc5, hash) | 1)
     }
 
     fn evaluate(&self, budget: &KeptBudget, usage: &Usage) -> Result<Amount, NoAmount> {
         let expression: &Cost =
-            budget.expression.as_ref().ok_or_else(|| NoAmount::Fails("it is not there".to_owned()))?;
+            budget.expression.as_ref().ok_or_else(|| NoAmount::Fails("the expression is missing".to_owned()))?;
         let backend = &self.candidate.backend.name;
         let facts = CostFacts {
             model: self.model,
@@ -177,7 +178,7 @@ impl<'a> Bill<'a> {
     }
 }
 
-/// Whether the budget ever says no.
+/// Whether the budget can refuse requests. A shadow budget cannot.
 pub(crate) fn is_enforced(budget: &KeptBudget) -> bool {
     match budget.budget.enforcement {
         Enforcement::Strict | Enforcement::Bounded { .. } => true,
@@ -185,12 +186,12 @@ pub(crate) fn is_enforced(budget: &KeptBudget) -> bool {
     }
 }
 
-/// Whether more than one unit is held of it, by what a request may take.
+/// Whether the reservation depends on the request's usage, instead of being one unit.
 pub(crate) fn is_weighed(budget: &KeptBudget) -> bool {
     budget.holding == Holding::Most && budget.budget.unit != Unit::Requests
 }
 
-/// Whether more is held for a longer answer.
+/// Whether a longer response needs a larger reservation.
 pub(crate) fn counts_output(budget: &KeptBudget) -> bool {
     if !is_weighed(budget) {
         return false;

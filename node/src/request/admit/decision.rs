@@ -1,13 +1,13 @@
 //! The reservation decision: how many output tokens to reserve for a request, and how to keep the response within them.
 //!
-//! | budgets | response | first try | then |
+//! | budgets | response | first choice | fallbacks |
 //! | --- | --- | --- | --- |
 //! | ample | any | the max length | |
 //! | scarce | can be stopped | the p90 length, extended while it streams | the median; finally all that is left, as a cap |
 //! | scarce | cannot be stopped | a share of what is left, as a cap | the p90 length, then the median |
 //!
-//! The caller tries a shorter length only if the longer one is unavailable for the rest of the window. It waits for quota
-//! that other requests have merely reserved, because a short reservation truncates the response.
+//! The caller tries a shorter length only if the longer one is unavailable for the rest of the window. If other
+//! requests have only reserved the quota, the caller waits instead, because a short reservation truncates the response.
 
 use std::ops::RangeInclusive;
 
@@ -20,19 +20,19 @@ use tollgate_ratelimit::unit::Amount;
 const DEFAULT_LENGTHS: [u64; 2] = [64, 32];
 /// The Responses API rejects a lower cap, and a shorter response is useless.
 const MIN_CAP: u64 = 16;
-/// A capped response gets this fraction of the remaining budget, which leaves some for other requests.
+/// A capped response gets 1/N of the remaining budget, which leaves some for other requests.
 const SHARE: u64 = 8;
-/// The same when no other request is using the budget.
+/// Replaces `SHARE` when no other request is using the budget.
 const SHARE_ALONE: u64 = 2;
-/// While lengths are unknown, no cap is lower than this fraction of the remaining budget.
+/// While response lengths are unknown, no cap is lower than 1/N of the remaining budget.
 const MIN_SHARE: u64 = 16;
 
 /// One amount for each budget that covers the request.
 pub(super) type Amounts = SmallVec<[Amount; 8]>;
-/// Reservations to try, longest first.
+/// Reservation sizes to try, longest first.
 pub(super) type Tries = SmallVec<[Try; 3]>;
 
-/// A reservation to try.
+/// The size of a reservation, and how it is enforced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Try {
     /// Output tokens of one response.
@@ -43,9 +43,9 @@ pub(super) struct Try {
 /// How a response is kept within its reservation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Way {
-    /// It cannot be longer, or no budget limits its length.
+    /// The max length is reserved, or no budget limits the length.
     Whole,
-    /// The reservation grows while it streams. It is truncated when the budget runs out.
+    /// The reservation grows while the response streams. The response is truncated when the budget runs out.
     Growing,
     /// The upstream receives the length as its output cap.
     Capped,
@@ -69,7 +69,7 @@ pub(super) enum Limited {
     Output,
 }
 
-/// What earlier and concurrent requests say about this one.
+/// What is known from earlier and concurrent requests.
 #[derive(Clone, Copy)]
 pub(super) struct History {
     /// The p90 and median response lengths, once enough responses were seen.
@@ -119,8 +119,8 @@ pub(super) fn decide(demand: &Demand, budgets: &Budgets<'_>) -> Tries {
 fn growing(longest: u64, history: &History, budgets: &Budgets<'_>) -> Tries {
     let [p90, median] = [0, 1].map(|at| history.usual[at].unwrap_or(DEFAULT_LENGTHS[at]) + history.ahead);
     let mut tries = descending([p90, median], longest, Way::Growing);
-    // The last try takes all that is left, but no less than the median. It is made even if that seems unaffordable: other
-    // nodes' leases are not visible here, so only the leader's refusal is final.
+    // The last choice takes all that is left, but no less than the median. It is tried even if it seems unaffordable:
+    // other nodes' leases are not visible here, so only the leader's refusal is final.
     let min = history.usual[1].unwrap_or(0).max(MIN_CAP);
     let affordable = most_there(min..=median, |length| budgets.can_afford(length));
     if tries.iter().all(|longer| longer.length > affordable) {
@@ -139,7 +139,7 @@ fn capped(longest: u64, history: &History, budgets: &Budgets<'_>) -> Tries {
     if let [Some(p90), Some(median)] = history.usual {
         return descending([fair.max(p90), p90.max(MIN_CAP), median.max(MIN_CAP)], longest, Way::Capped);
     }
-    // Lengths are unknown. Waiting for the first responses to show them is better than a very low cap.
+    // Response lengths are unknown. Waiting until the first responses reveal them is better than a very low cap.
     let can_afford = |length| budgets.can_afford(length);
     let min = if history.is_alone {
         most_there(MIN_CAP..=DEFAULT_LENGTHS[0] + 1, can_afford)
@@ -185,7 +185,8 @@ impl Budgets<'_> {
     }
 }
 
-/// Binary search for the longest affordable length, excluding the end of the range. Returns the start if none is.
+/// Binary search for the longest affordable length, excluding the end of the range. Returns the start if no length is
+/// affordable.
 pub(super) fn most_there(lengths: RangeInclusive<u64>, can_afford: impl Fn(u64) -> bool) -> u64 {
     let (mut low, mut high) = (*lengths.start(), *lengths.end());
     while low + 1 < high {
@@ -229,12 +230,12 @@ mod tests {
         }
     }
 
-    /// Max length, usual lengths, remaining budget, whether others compete; the tries if the response can be stopped, and
+    /// Max length, usual lengths, remaining budget, whether others compete; the sizes if the response can be stopped, and
     /// if it cannot.
     type Case<'a> = (u64, [Option<u64>; 2], u64, bool, &'a [(u64, Way)], &'a [(u64, Way)], &'a str);
 
     #[test]
-    fn a_scarce_budget_gets_descending_tries() {
+    fn a_scarce_budget_gets_descending_sizes() {
         let usual = [Some(400), Some(100)];
         #[rustfmt::skip]
         let rows: [Case<'_>; 12] = [

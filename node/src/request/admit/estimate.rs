@@ -1,5 +1,5 @@
-//! What a request can take of budgets at one candidate: by the cheap bound of its bytes first, and by a count of its tokens where
-//! that is too much.
+//! Estimates the max cost of a request at one candidate. The body size gives a cheap upper bound on the input. The
+//! tokens are counted only if that bound is too high for a budget.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -32,22 +32,22 @@ use crate::request::refusal::unpaid::Unpaid;
 use crate::request::route::{Plan, Routed};
 use crate::request::translate::{self, Manner};
 
-/// Longer bodies are counted where no other request waits for it.
+/// Larger bodies are tokenized on a blocking thread, so that other requests are not delayed.
 const SHORT_BODY: usize = 16 * 1024;
 static HAS_COUNTED: AtomicBool = AtomicBool::new(false);
-/// Tokens of a provider's for a thousand that were counted here, before any of its counts was seen: Claude's newest make up to
-/// half as many more of a text than OpenAI's do.
+/// The assumed number of provider tokens per 1,000 tokens counted here, until the provider has reported a count. The
+/// newest Claude models produce up to 50% more tokens than OpenAI's for the same text.
 const UNSEEN_COUNT: u64 = 1_500;
-/// Answers by which lengths are chosen: nine of ten are shorter, and half of them.
+/// The p90 and the median, in thousandths: the quantiles of response length that size a reservation.
 pub(super) const USUAL: [u64; 2] = [900, 500];
 
-/// Searches for an answer, before any was seen that might have needed some.
+/// The assumed number of searches per response, until a request that allows searching has completed.
 const UNSEEN_SEARCHES: u64 = 1;
-/// Tokens of what is found by one: what OpenAI bills for each where it does not count them.
+/// The assumed input tokens per search. OpenAI bills this fixed amount for models where it does not count them.
 /// <https://developers.openai.com/api/docs/pricing>
 const FOUND_TOKENS: u64 = 8_000;
 
-/// What pays for the request at a candidate, now.
+/// Looks up the budgets and the price that currently apply to the request at `candidate`.
 pub(super) fn account(routed: Routed<'_>, candidate: usize) -> Result<Arc<Account>, Refusal> {
     let Routed { gateway, plan, accepted } = routed;
     let facts = RequestFacts {
@@ -67,17 +67,17 @@ pub(super) fn account(routed: Routed<'_>, candidate: usize) -> Result<Arc<Accoun
         Refusal::Unpaid(match why {
             NoAllotment::KeyTooLong { budget } => Unpaid::KeyTooLong { budget },
             NoAllotment::NotKept { budget } => {
-                Unpaid::NoQuorum { budget: Some(budget), reason: "the cluster does not keep it yet" }
+                Unpaid::NoQuorum { budget: Some(budget), reason: "the budget is not registered in the cluster yet" }
             }
             NoAllotment::Unread { budget } => Unpaid::Unread { budget },
             NoAllotment::Full { .. } => {
-                Unpaid::NoQuorum { budget: None, reason: "this node knows as many buckets as it may" }
+                Unpaid::NoQuorum { budget: None, reason: "this node has reached its bucket limit" }
             }
         })
     })
 }
 
-/// Input tokens of what is found, which the request does not have.
+/// The input tokens that search results add to the request.
 fn found(searches: Searches) -> u64 {
     searches.web.saturating_add(searches.files).saturating_mul(FOUND_TOKENS)
 }
@@ -100,17 +100,17 @@ pub(super) struct Weight<'a> {
     model: Cow<'a, str>,
     pub(super) account: Arc<Account>,
     pub(super) bound: Bound,
-    /// Input tokens that it can't have more of, before they were counted.
+    /// The upper bound on input tokens, before counting.
     most_input: u64,
-    /// What the provider keeps of the input, and the request only names.
+    /// Input tokens that the request references and the provider stores, such as files or an earlier response.
     elsewhere: u64,
-    /// What the provider may search for.
+    /// The max number of searches that the request allows.
     searches: Searches,
-    /// Whether any of the input may be sound or images, where these have prices of their own.
+    /// Whether the input may contain audio or images that are priced separately.
     has_media: bool,
-    /// The longest that one answer can be.
+    /// The max length of one response, in tokens.
     pub(super) longest: u64,
-    /// Tokens of the input as they were counted here.
+    /// The input tokens, as counted by the local tokenizer.
     counted: Option<u64>,
 }
 
@@ -119,7 +119,7 @@ impl<'a> Weight<'a> {
         let Routed { gateway, plan, accepted } = routed;
         let account = account(routed, candidate)?;
         let bound = match accepted.kind {
-            // An upload is always measured: the size of a file says nothing about its tokens.
+            // An upload is always inspected, because a file's size does not indicate its token count.
             Kind::Model(endpoint) if !account.shares.is_empty() || accepted.peek.form.is_some() => {
                 bound::bound_peeked(endpoint, &accepted.peek, &accepted.body)
             }
@@ -157,12 +157,13 @@ impl<'a> Weight<'a> {
         Ok(weight)
     }
 
-    /// As the upstream calls it.
+    /// The model name that is sent to the upstream.
     fn model(&self) -> &str {
         &self.model
     }
 
-    /// Of an earlier answer it is known how long its conversation was, if this node saw it; of files nobody knows.
+    /// The size of a previous response's conversation is known if this node served it. The size of a referenced file is
+    /// never known. Returns `u64::MAX` for an unknown size.
     fn kept_elsewhere(&self) -> u64 {
         let previous = || bound::previous_response(&self.accepted.body);
         let known = || self.account.habits.conversation(&previous()?);
@@ -209,35 +210,35 @@ impl<'a> Weight<'a> {
         self.account.shares.iter().map(|share| &*share.budget).filter(|budget| bill::is_enforced(budget))
     }
 
-    /// Whether a budget that says no counts more than requests.
+    /// Whether an enforced budget counts usage, not just requests.
     fn is_weighed(&self) -> bool {
         self.enforced().any(bill::is_weighed)
     }
 
-    /// Whether a budget makes the answer's length matter.
+    /// Whether an enforced budget limits the length of the response.
     pub(super) fn is_capped(&self) -> bool {
         self.generating_endpoint().is_some() && self.enforced().any(bill::counts_output)
     }
 
-    /// Whether a closer look may show that it takes less.
+    /// Whether counting the input tokens could lower the estimate.
     pub(super) fn is_estimated(&self) -> bool {
         self.is_weighed() && self.counted.is_none()
     }
 
-    /// Counts the input's tokens: far fewer than its bytes.
+    /// Counts the input tokens, which are far fewer than the input bytes.
     pub(super) async fn look_closer(&mut self) -> Result<(), Refusal> {
         let Kind::Model(endpoint) = self.accepted.kind else { return Ok(()) };
         if !self.is_weighed() || self.accepted.peek.form.is_some() {
             return Ok(());
         }
         let (body, model) = (self.accepted.body.clone(), self.model());
-        // Nor does any wait for the first count, which unpacks the vocabularies.
+        // The first count loads the vocabularies, so it also runs on a blocking thread.
         let counted = if body.len() <= SHORT_BODY && HAS_COUNTED.load(Ordering::Relaxed) {
             bound::count(endpoint, &body, model)
         } else {
             let model = model.to_owned();
             let counting = tokio::task::spawn_blocking(move || bound::count(endpoint, &body, &model));
-            let reason = "the request could not be counted";
+            let reason = "counting the input tokens failed";
             counting.await.map_err(|_| Unpaid::NoQuorum { budget: None, reason })?
         };
         HAS_COUNTED.store(true, Ordering::Relaxed);
@@ -245,7 +246,8 @@ impl<'a> Weight<'a> {
         Ok(())
     }
 
-    /// What the input comes to by what is known now: the provider's own counts of other requests may have come since.
+    /// Recomputes the input bound from the token count. Usage that the provider reported for other requests may have
+    /// changed the ratio between its tokens and ours.
     pub(super) fn weigh(&mut self) {
         if let Some(counted) = self.counted {
             let unseen = if bound::is_exact(self.model()) { 1_000 } else { UNSEEN_COUNT };
@@ -256,13 +258,13 @@ impl<'a> Weight<'a> {
         }
     }
 
-    /// What nine of ten such answers are searched for: agents always allow it, and seldom need it.
+    /// The p90 number of searches per response. Agents always allow searching but rarely use it.
     fn usual_searches(&self) -> Searches {
         let usual = self.account.habits.searches(USUAL[0]).unwrap_or(UNSEEN_SEARCHES);
         Searches { web: self.searches.web.min(usual), files: self.searches.files.min(usual) }
     }
 
-    /// The reservations to try, in order. Collects the inputs of [`decision::decide`].
+    /// Returns the reservation sizes to try, in order, by collecting the inputs of [`decision::decide`].
     pub(super) fn decide(&self, stage: Stage) -> Tries {
         let (member, shares) = (&self.gateway.member, &self.account.shares);
         let demand = Demand {
@@ -284,7 +286,7 @@ impl<'a> Weight<'a> {
             })
         };
         let budgets = Budgets {
-            // A cost that cannot be computed refuses the request when it is reserved.
+            // If the cost cannot be computed, the request is refused later, when it is reserved.
             cost: &|length| self.amounts(length).unwrap_or_default(),
             balance: &balance,
             counts_usage: &|index| bill::is_weighed(&shares[index].budget),
@@ -304,7 +306,7 @@ impl<'a> Weight<'a> {
         }
     }
 
-    /// Whether the upstream's answer comes in pieces, whatever the client wants.
+    /// Whether the upstream will stream its response, even if the client did not request a stream.
     fn can_be_ended(&self) -> bool {
         let peek = &self.accepted.peek;
         !peek.background && (peek.stream || self.is_gathered())
@@ -336,13 +338,13 @@ impl<'a> Weight<'a> {
                 Unpaid::NoPrice { budget, model: self.model().to_owned(), backend }.into()
             }
             NoAmount::Fails(reason) => {
-                tracing::warn!(%budget, %reason, "a budget's expression failed");
+                tracing::warn!(%budget, %reason, "failed to evaluate a budget's cost expression");
                 Unpaid::Uncountable { budget }.into()
             }
         }
     }
 
-    /// The budget that has the least of what the longest answer would take.
+    /// The index of the budget with the smallest balance relative to the cost of a max-length response.
     fn scarcest(&self) -> Option<usize> {
         let amounts = self.amounts(self.longest).ok()?;
         let parts = self.account.shares.iter().zip(amounts).enumerate();
@@ -355,8 +357,8 @@ impl<'a> Weight<'a> {
         known.max_by_key(|(_, amount, left)| amount * 1_000 / (left + 1)).map(|(part, ..)| part)
     }
 
-    /// A model may write all that it writes at once, and nobody could end that: as long as this is not known, it is told what
-    /// there is beside what is held.
+    /// Until a model's output rate is known, it might send its whole response at once, too fast to be stopped. So its
+    /// output is capped at what the reservation and the remaining balance cover together.
     fn cap_unseen(&self, held: u64) -> Option<u64> {
         if self.account.habits.model.has_pace() {
             return None;
@@ -374,7 +376,7 @@ impl<'a> Weight<'a> {
         (!is_there(self.longest)).then(|| most_there(held..=self.longest, is_there))
     }
 
-    /// The request is admitted with this.
+    /// Combines a granted reservation with the state that enforces it.
     pub(super) fn held(&self, reservation: Reservation, Try { length, way }: Try) -> Held {
         let (account, bound) = (Arc::clone(&self.account), self.bound);
         let cap = match way {

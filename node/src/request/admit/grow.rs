@@ -1,4 +1,4 @@
-//! A hold that grows with its answer: what has arrived is counted, and more is taken from budgets before it is needed.
+//! Grows a reservation while its response streams: counts the output so far and reserves more before it is needed.
 
 mod thought;
 
@@ -22,40 +22,41 @@ use crate::quota::{self, Account};
 use crate::usage_stats::Habits;
 use thought::Thought;
 
-/// Much less than a provider needs to hear that it should not write on.
+/// How long buffered output is still read after the budget runs out. This is far shorter than a provider's reaction to
+/// a disconnect.
 const LAST: Duration = Duration::from_millis(5);
 
-/// What becomes of an answer by what is held for it.
+/// Whether the reservation covers more of a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Funds {
-    /// It goes on.
+    /// The response can continue.
     Enough,
-    /// It has to end: no budget pays for more.
+    /// The response must end, because a budget is exhausted.
     Short,
 }
 
-/// See the file's purpose.
+/// Tracks a response's output against its reservation.
 pub(super) struct Growing {
     growth: Growth,
     arrived: Arrived,
-    /// Events with output that were looked at.
+    /// The number of output events counted so far.
     events: u64,
-    /// How many there were when it was said to be written.
+    /// The number of output events when the provider first reported a finish reason.
     written_at: Option<u64>,
-    /// When the first of them came, and the last.
+    /// The arrival times of the first and the latest output event.
     came: Option<(NodeTime, NodeTime)>,
     is_told: bool,
-    /// Of a model that thinks in silence.
+    /// Set for a model that reasons without streaming any output.
     thought: Option<Thought>,
     wish: Option<Wish>,
-    /// Nobody pays for more, and this is over soon.
+    /// Set once the reservation cannot grow any more. The response is truncated when it expires.
     last: Option<Pin<Box<Sleep>>>,
     member: Arc<Member>,
-    /// The budget that had no more, by its place among those that cover the request.
+    /// The index of the exhausted budget among those that cover the request.
     pub(super) short_of: Option<usize>,
 }
 
-/// What was asked for and is not there yet.
+/// A requested extension of the reservation that has not been granted yet.
 struct Wish {
     to: u64,
     more: Vec<Amount>,
@@ -63,7 +64,7 @@ struct Wish {
 }
 
 impl Growing {
-    /// `held` output tokens are held of the `longest` that there may be.
+    /// Starts with `reserved` output tokens, for a response of at most `max_length`.
     pub(super) fn new(
         member: &Arc<Member>,
         (held, longest): (u64, u64),
@@ -74,7 +75,7 @@ impl Growing {
         Self { thought, ..Self::of(member, Growth::new(held, longest, pace)) }
     }
 
-    /// The upstream knows that it may write `held` output tokens.
+    /// For a response whose upstream received `reserved` as its output cap.
     pub(super) fn told(member: &Arc<Member>, held: u64, habits: &Habits) -> Self {
         Self { is_told: true, ..Self::of(member, Growth::told(held, habits.model.pace())) }
     }
@@ -96,27 +97,27 @@ impl Growing {
         }
     }
 
-    /// Whether the upstream knows how much it may write.
+    /// Whether the upstream received the reserved length as its output cap.
     pub(super) const fn is_told(&self) -> bool {
         self.is_told
     }
 
-    /// Output tokens that are paid for.
+    /// The number of output tokens that the reservation covers.
     pub(super) const fn held(&self) -> u64 {
         self.growth.held()
     }
 
-    /// From the first output to the last.
+    /// The time from the first output to the latest.
     pub(super) fn flowed_ms(&self) -> Option<u64> {
         self.came.map(|(first, last)| last.since(first))
     }
 
-    /// Output tokens that the provider has written if it is told now to end.
+    /// The output tokens that the provider will have generated if it is stopped now.
     pub(super) fn written(&self) -> u64 {
         self.arrived.tokens + self.growth.ahead(self.arrived)
     }
 
-    /// Whether the ledger had enough a moment ago of what is needed now, so that the answer to what was asked for is only late.
+    /// Whether the last known balances cover `needed`, which means that the pending extension is only delayed.
     fn is_late(&self, account: &Account, needed: &[Amount]) -> bool {
         let Some(Wish { more, .. }) = &self.wish else { return false };
         let mut shares = account.shares.iter().zip(needed.iter().zip(more));
@@ -125,7 +126,7 @@ impl Growing {
         })
     }
 
-    /// What came while somebody was asked is read still: it may be the answer's end.
+    /// Allows reading the output that arrived during the last extension request, because it may complete the response.
     fn poll_last(&mut self, context: &mut Context<'_>) -> Funds {
         let is_over = self.last.as_mut().is_none_or(|last| last.as_mut().poll(context).is_ready());
         if is_over || self.arrived.tokens > self.held() { Funds::Short } else { Funds::Enough }
@@ -133,7 +134,8 @@ impl Growing {
 
     fn note(&mut self, seen: &Seen, habits: &Habits, now: NodeTime) {
         let reported = seen.usage.map_or(0, |usage| usage.output);
-        // What is certain: an event that carried output was a token at least. Nobody is cut for a guess that knows its bound.
+        // Each output event is at least one token. A capped response is never truncated on an estimate, only on this
+        // lower bound.
         let certain = seen.output_events.max(reported);
         let thought = self.thought.as_mut().map_or(0, |thought| thought.tokens(seen.output_events > 0));
         let said = habits.model.tokens(seen.output_bytes).saturating_add(thought);
@@ -145,13 +147,13 @@ impl Growing {
         }
         self.events = seen.output_events;
         self.arrived.tokens += more;
-        // Many events may be read at once; the provider writes one after the other.
+        // One read may return many events, but the provider generated them one at a time.
         self.arrived.largest = self.arrived.largest.max(more.div_ceil(events));
     }
 }
 
 impl Held {
-    /// Whether more of the answer may be taken. Pending: that is being asked, and what comes meanwhile has to wait.
+    /// Polls whether more of the response may be read. Returns `Pending` while reading must wait for an extension.
     pub(super) fn poll_funds(
         &mut self,
         context: &mut Context<'_>,
@@ -200,12 +202,13 @@ impl Held {
                         Some(Poll::Pending) | None => return Poll::Ready(Funds::Enough),
                     }
                 }
-                // A fast provider is ahead of the cluster.
+                // The provider generates faster than the cluster grants extensions.
                 Step::Wait if growing.is_late(account, &between(growing.held(), growing.written())) => {
                     return Poll::Pending;
                 }
                 Step::Wait | Step::End => {
-                    // Nobody has answered yet: it is the one whose allotment has too little.
+                    // Without a refusal from the cluster, attribute the truncation to the budget whose allotment is too
+                    // small.
                     let wish = growing.wish.as_ref().filter(|_| growing.short_of.is_none());
                     let lacks = |wish: &Wish| {
                         let mut parts = account.shares.iter().zip(&wish.more);
@@ -224,8 +227,8 @@ impl Held {
     }
 }
 
-/// Whether nothing more comes of an answer, which `said` so with this event of its output. Some say it in each piece, and write
-/// on: that is believed once.
+/// Whether the provider has reported the end of its output. Some providers report a finish reason in every chunk and
+/// then continue, so only the first report is trusted. `finished_at_event` stores the event count at that report.
 fn is_written(said: &mut Option<u64>, seen: &Seen) -> bool {
     (seen.written || seen.complete) && *said.get_or_insert(seen.output_events) == seen.output_events
 }
@@ -234,22 +237,22 @@ fn is_written(said: &mut Option<u64>, seen: &Seen) -> bool {
 mod tests {
     use super::*;
 
-    /// Some of Gemini's models give a reason to end in every chunk.
+    /// Some of Gemini's models report a finish reason in every chunk.
     #[test]
-    fn who_says_in_each_piece_that_it_was_the_last_is_believed_once() {
+    fn only_the_first_finish_reason_is_trusted() {
         #[rustfmt::skip]
         let rows = [
-            // written  complete  events  believed
+            // written  complete  events  expected
             (false,     false,    1,      false),
             (true,      false,    2,      true),
-            (true,      false,    2,      true),   // the same piece, looked at again
-            (true,      false,    3,      false),  // it wrote on
+            (true,      false,    2,      true),   // the same chunk, polled again
+            (true,      false,    3,      false),  // the output continued
             (true,      true,     4,      false),
         ];
         let mut said = None;
-        for (written, complete, output_events, believed) in rows {
+        for (written, complete, output_events, expected) in rows {
             let seen = Seen { written, complete, output_events, ..Seen::default() };
-            assert_eq!(is_written(&mut said, &seen), believed, "{seen:?}");
+            assert_eq!(is_written(&mut said, &seen), expected, "{seen:?}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What a request holds while its answer comes, and what its budgets are told when it has ended, or when nobody can say how.
+//! The reservation of an in-flight request, and estimates of its usage when the provider reports none.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,43 +14,43 @@ use super::grow::Growing;
 use crate::quota::Account;
 use crate::request::meter::{self, Counted};
 
-/// What is held of budgets for one candidate.
+/// A request's reservation at one candidate.
 pub(super) struct Held {
     pub(super) reservation: Reservation,
     pub(super) account: Arc<Account>,
     pub(super) bound: Bound,
-    /// The longest that the answer may be by what was held first, in tokens.
+    /// The output tokens that were reserved initially.
     pub(super) length: u64,
-    /// The cap on output tokens that the upstream must be told.
+    /// The output token cap to send to the upstream.
     pub(super) cap: Option<u64>,
-    /// For one that is held for as it grows.
+    /// Set if a budget limits the output.
     pub(super) growing: Option<Growing>,
-    /// Tokens of the input as they were counted here.
+    /// The input tokens, as counted by the local tokenizer.
     pub(super) counted: Option<u64>,
-    /// Whether the provider may search for the answer.
+    /// Whether the request allows the provider to search.
     pub(super) may_search: bool,
 }
 
 impl Held {
-    /// Whether more is held as the answer grows.
+    /// Whether the reservation grows with the response.
     pub(super) fn is_growing(&self) -> bool {
         self.growing.as_ref().is_some_and(|growing| !growing.is_told())
     }
 
-    /// Whether an answer of so many tokens is as long as the upstream was told that it may be.
+    /// Whether a response of `output` tokens reached the cap that was sent to the upstream.
     pub(super) fn was_cut(&self, output: u64) -> bool {
         self.cap.is_some_and(|cap| output >= cap.saturating_mul(self.bound.answers))
     }
 
-    /// What is not known for sure, as near as can be told: the input as it was counted, and what the provider went on to write
-    /// until it heard that it should not. Never more than is held.
+    /// Improves an estimated usage with the counted input and with the output that the provider generates before it
+    /// notices a disconnect. The estimate does not grow beyond the reservation.
     pub(super) fn estimate(&self, counted: &mut Counted, seen: &Seen) {
         let usage = &mut counted.usage;
         if let (None, Some(tokens)) = (seen.usage, self.counted) {
             usage.input = tokens.min(self.bound.input);
         }
         if seen.works_on {
-            usage.output = self.length; // It may write all that it may.
+            usage.output = self.length; // A background response may use its whole reservation.
             counted.certainty = Certainty::Unknown;
         } else if let Some(growing) =
             self.growing.as_ref().filter(|growing| !growing.is_told() && !seen.written)
@@ -60,7 +60,8 @@ impl Held {
         usage.total = usage.input.saturating_add(usage.output);
     }
 
-    /// What a provider can have done in this time, of which nobody tells: it has read the input, and written on.
+    /// Estimates the usage of an attempt that reported none: the full input, plus output at the model's rate for
+    /// `time`.
     pub(super) fn worked(&self, time: Duration, request_bytes: usize) -> Counted {
         let ms = u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         let written = self.account.habits.model.pace().saturating_mul(ms) / 1_000;
@@ -70,10 +71,10 @@ impl Held {
         Counted { usage, aside: Aside::default(), certainty: Certainty::Estimated }
     }
 
-    /// An answer has ended: the next ones are held for by what it was like.
+    /// Adds a finished response to the usage statistics that size later reservations.
     pub(super) fn learn(&self, counted: &Counted, seen: &Seen, request_bytes: usize) {
         let (habits, Counted { usage, certainty, .. }) = (&self.account.habits, counted);
-        // How fast it came is known also of one that was ended.
+        // The output rate is valid even for a truncated response.
         if let Some(ms) = self.growing.as_ref().and_then(Growing::flowed_ms) {
             habits.model.learn_pace(habits.model.tokens(seen.output_bytes).max(seen.output_events), ms);
         }
@@ -83,7 +84,7 @@ impl Held {
         if let Some(id) = &seen.response_id {
             habits.learn_conversation(id, usage.total);
         }
-        // One that was cut says only that it would have been longer.
+        // A response that reached its cap gives only a lower bound on the length.
         let length = usage.output / self.bound.answers.max(1);
         habits.learn_length(request_bytes, length, self.was_cut(usage.output));
         habits.model.learn_piece(usage.output, seen.output_events);
@@ -92,7 +93,7 @@ impl Held {
         if self.may_search {
             habits.learn_searches(searches.web.max(searches.files));
         }
-        // What was found came to the input, and was not counted here.
+        // Search results add input tokens that the local count does not include.
         if let Some(counted) = self.counted.filter(|_| searches == Searches::default()) {
             habits.model.learn_count(usage.input, counted);
         }

@@ -1,9 +1,10 @@
-//! admit: may this request spend what it may cost? Nothing goes upstream without the hold that this step returns.
+//! Admit: reserves the request's cost from every budget that covers it. No request goes upstream without an
+//! `Admission`.
 //!
 //! ```text
-//! candidate ─▶ budgets that cover it ─▶ hold ─┬▶ forward
-//!     ▲                                       │ refused
-//!     └── another one, where the budget says so ┘
+//! candidate ─▶ matching budgets ─▶ reserve ─┬▶ forward
+//!     ▲                                     │ refused
+//!     └─ next one, if the budget allows it ─┘
 //! ```
 
 mod afterwards;
@@ -49,45 +50,46 @@ pub(crate) use grow::Funds;
 use held::Held;
 use reserve::{No, Others, hold, is_paid_by};
 
-/// What an admitted request holds. It ends settled or released, whatever becomes of the request.
+/// The reservation and concurrency slot of an admitted request. The reservation is always settled or released, at the
+/// latest on drop.
 pub(crate) struct Admission {
     /// Counts toward the node's limit of in-flight requests. None for a free request, which has no reservation either.
     _slot: Option<Slot>,
     held: Option<Held>,
-    /// What it was admitted for.
+    /// The index of the candidate that the reservation is for.
     pub(crate) candidate: usize,
-    /// Candidates that budgets did not pay for, and context window fallbacks.
+    /// Candidates to skip: those that a budget refused, and context window fallbacks.
     pub(crate) passed_over: Tried,
     work: Work,
     /// The usage that the current attempt reported before any output.
     reported: Option<Box<Counted>>,
     kind: Kind,
     rule: Arc<Rule>,
-    /// What its client asks to be billed by.
+    /// The billing terms that the client requested.
     terms: Terms,
     member: Arc<Member>,
     request_bytes: usize,
 }
 
-/// What the upstream that was asked last has done for the request, as far as anybody knows.
+/// The known state of the latest upstream attempt, which determines what is charged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Work {
-    /// It never got it, or nothing was heard of it that would cost anything.
+    /// The upstream did not receive the request, or did nothing billable.
     Nothing,
-    /// It said no.
+    /// The upstream rejected the request.
     Refused,
-    /// It is at it, or was for this long.
+    /// The upstream is processing the request, or did so until `ended`.
     Begun { at: Instant, ended: Option<Instant> },
 }
 
-/// Whether other attempts follow: a request is counted once.
+/// Whether an attempt is the last one. Only the last attempt counts as a request.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Last {
     Yes,
     No,
 }
 
-/// Reserves for the first candidate that its budgets pay for.
+/// Reserves for the first candidate whose budgets can pay for the request.
 pub(crate) async fn reserve(routed: Routed<'_>, trail: &mut Trail) -> Result<Admission, Refusal> {
     let Routed { gateway, plan, accepted } = routed;
     let admission = |slot, held, candidate, passed_over| Admission {
@@ -142,13 +144,13 @@ async fn reserve_any(
     if !no.may_pass() {
         return Err(no.refusal);
     }
-    // Nobody else takes it: what others hold of the first one's budget is worth a wait after all.
+    // No other candidate is available, so wait for other requests to release the first candidate's budget.
     let held = hold(routed, candidate, Others::None).await.map_err(|no| no.refusal)?;
     trail.setbacks.clear();
     Ok((candidate, held))
 }
 
-/// Candidates of the same priority that the same budget would have to pay for are no better.
+/// Skips the candidates that have the same priority as the refused one and are covered by the same budget.
 fn pass_over(routed: Routed<'_>, refused: usize, no: &No, passed_over: &mut Tried) {
     let plan = routed.plan;
     let priority = plan.rule.candidates[refused].priority;
@@ -161,36 +163,37 @@ fn pass_over(routed: Routed<'_>, refused: usize, no: &No, passed_over: &mut Trie
 }
 
 impl Admission {
-    /// What the upstream must be told, or asked for, so that no more is spent than is held.
+    /// The options that keep the upstream's response within the reservation.
     pub(crate) fn manner(&self) -> Manner {
         let Some(held) = &self.held else { return Manner::default() };
         let is_watched = held.cap.is_some() || held.is_growing();
         Manner { output_cap: held.cap, gathers: is_watched, ..Manner::default() }
     }
 
-    /// Another candidate is tried: its budgets and prices may be others, and the ledger books it elsewhere.
+    /// Moves the reservation to `candidate` for the next attempt. Its budgets, prices and ledger row may differ.
     pub(crate) async fn move_to(&mut self, routed: Routed<'_>, candidate: usize) -> Result<(), Refusal> {
         if candidate == self.candidate && self.held.is_some() && !self.has_worked() {
             return Ok(());
         }
-        self.end(Last::No); // First given back: it may be what the other one needs.
+        self.end(Last::No); // Release first: the next attempt may need the same quota.
         self.candidate = candidate;
         self.held = Some(hold(routed, candidate, Others::None).await.map_err(|no| no.refusal)?);
         Ok(())
     }
 
-    /// An attempt begins.
+    /// Records the start of an attempt.
     pub(crate) fn sent(&mut self) {
         self.work = Work::Begun { at: Instant::now(), ended: None };
         self.reported = None;
     }
 
-    /// Keeps the usage in a stream's opening events, in case the attempt fails or the client leaves before any output.
+    /// Keeps the usage from a stream's opening events, in case the attempt fails or the client disconnects before any
+    /// output.
     pub(crate) fn reported(&mut self, seen: &Seen) {
         self.reported = seen.usage.map(|_| Box::new(meter::count(seen, self.request_bytes)));
     }
 
-    /// It ended without an answer.
+    /// Records that the attempt ended without a response.
     pub(crate) fn failed(&mut self, did: Work) {
         self.work = match (did, self.work) {
             (Work::Begun { .. }, Work::Begun { at, .. }) => Work::Begun { at, ended: Some(Instant::now()) },
@@ -203,7 +206,7 @@ impl Admission {
         matches!(self.work, Work::Begun { .. })
     }
 
-    /// Whether more of the answer may be taken; pending while that is being asked.
+    /// Polls whether more of the response may be read. Returns `Pending` while reading must wait for an extension.
     pub(crate) fn poll_funds(&mut self, context: &mut Context<'_>, seen: &Seen) -> Poll<Funds> {
         let Some(held) = self.held.as_mut().filter(|held| held.growing.is_some()) else {
             return Poll::Ready(Funds::Enough);
@@ -212,7 +215,7 @@ impl Admission {
         held.poll_funds(context, &bill(&self.rule, self.candidate, &account).under(self.terms), seen)
     }
 
-    /// The budget that had no more for the answer.
+    /// The budget that ran out during the response.
     pub(crate) fn short_of(&self) -> Scarce {
         self.scarce().unwrap_or_default()
     }
@@ -226,13 +229,13 @@ impl Admission {
         Some(Scarce { budget: Some(resource.clone()), more_in })
     }
 
-    /// The same for an answer that the upstream had to keep shorter, if it became as long as it may.
+    /// The budget that set the output cap, if the response reached that cap.
     pub(crate) fn kept_short(&self, counted: &Counted) -> Option<Scarce> {
         let held = self.held.as_ref()?;
         held.was_cut(counted.usage.output).then(|| self.short_of())
     }
 
-    /// Tells the client what is left of its budgets: of each kind the one that is the nearest to its end.
+    /// Writes the rate limit headers. For each unit, they describe the budget that is closest to exhaustion.
     pub(crate) fn tell(&self, gateway: &Gateway, dialect: Dialect, headers: &mut HeaderMap) {
         let Some(Held { account, .. }) = &self.held else { return };
         let (shares, now_ms) = (&account.shares, clock::unix_ms());
@@ -242,7 +245,8 @@ impl Admission {
         }
     }
 
-    /// An answer of this model came: what it costs is known better than before.
+    /// Updates the price for the model that the response names, if the requested model has no price or is an Azure
+    /// deployment name.
     pub(crate) fn answered_by(&mut self, model: &str, prices: &PriceTable) {
         let Some(held) = &mut self.held else { return };
         let candidate = &self.rule.candidates[self.candidate];
@@ -258,7 +262,7 @@ impl Admission {
         }
     }
 
-    /// The request has ended and did cost this. Says how much in money, where a price is known.
+    /// Settles the request with its final usage. Returns the cost in nano-dollars, if a price is known.
     pub(crate) fn settle(&mut self, mut counted: Counted, seen: &Seen) -> Option<Amount> {
         let work = std::mem::replace(&mut self.work, Work::Nothing);
         let held = self.held.as_ref()?;
@@ -274,7 +278,7 @@ impl Admission {
         self.book(&counted, Last::Yes).filter(|_| is_priced)
     }
 
-    /// The ledger and all budgets hear of it.
+    /// Charges the usage to all budgets and records it in the ledger.
     fn book(&mut self, counted: &Counted, last: Last) -> Option<Amount> {
         let Held { reservation, account, .. } = self.held.take()?;
         let bill = bill(&self.rule, self.candidate, &account).under(self.terms);
@@ -294,7 +298,7 @@ impl Admission {
         Some(cost)
     }
 
-    /// An attempt is over, and nothing is known of what it came to: the provider is paid for what it can have done.
+    /// Ends an attempt that has no final usage. If the provider started on it, an estimate is charged.
     fn end(&mut self, last: Last) {
         match std::mem::replace(&mut self.work, Work::Nothing) {
             Work::Refused if last == Last::Yes => self.count_request(),
@@ -312,7 +316,7 @@ impl Admission {
         }
     }
 
-    /// The provider refused it: it cost nothing, but a limit on requests counts those that come.
+    /// Settles a request that the provider rejected. It costs nothing, but counts toward request limits.
     fn count_request(&mut self) {
         let Some(Held { reservation, account, .. }) = self.held.take() else { return };
         let counts = |share: &quota::Share| {
@@ -331,7 +335,7 @@ fn bill<'a>(rule: &'a Rule, candidate: usize, account: &'a Account) -> Bill<'a> 
 }
 
 impl Drop for Admission {
-    /// A client that left before an answer began does not undo what the provider does for it.
+    /// If the client disconnects before the response starts, the provider's work is still charged.
     fn drop(&mut self) {
         self.end(Last::Yes);
     }

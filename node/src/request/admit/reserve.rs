@@ -1,12 +1,12 @@
-//! What is held of budgets for one candidate before it gets the request.
+//! Acquires the reservation for one candidate, and waits if other requests have reserved the quota.
 //!
 //! ```text
-//! plenty is left ─▶ all that it can take
-//!        │ not
+//! budgets are ample ─▶ reserve the max cost
+//!        │ no
 //!        ▼
-//! count its input ─▶ what such answers take ─▶ hold ─┬▶ more as it grows
-//!                          ▲ half as long, where     │ refused
-//!                          └── this window has no more ┘
+//! count the input ─▶ choose a length ─▶ reserve ─┬▶ grow with the response
+//!                           ▲                    │ exhausted for this window
+//!                           └─ a shorter length ─┘
 //! ```
 
 use std::sync::Arc;
@@ -27,19 +27,19 @@ use crate::request::refusal::budget_state::BudgetState;
 use crate::request::refusal::unpaid::Unpaid;
 use crate::request::route::Routed;
 
-/// Between two looks whether others have given back what they held, this part of the time waited; drawn between half of it and
-/// all of it.
+/// While waiting for other requests to release quota, the backoff is 1/N of the time waited so far. Jitter scales it to
+/// 50-100%.
 const PAUSE_PART: u32 = 8;
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
 const LONGEST_PAUSE: Duration = Duration::from_millis(200);
-/// The cluster hears of a new budget within this time, and a request that it covers waits for that.
+/// A request waits at least this long for the cluster to register a new budget.
 const LEAST_KNOWN: Duration = Duration::from_secs(1);
 
-/// A refusal, and what becomes of the request.
+/// A failed reservation: the refusal, and whether to try another candidate.
 pub(super) struct No {
     pub(super) refusal: Refusal,
     pub(super) then: OnExhausted,
-    /// The budget that said it.
+    /// The budget that refused.
     pub(super) by: Option<Share>,
 }
 
@@ -56,19 +56,19 @@ impl From<Refusal> for No {
 }
 
 impl No {
-    /// Tells the warnings, if a budget is used up.
+    /// Records an exhausted budget for the budget warnings.
     pub(super) fn note(&self, gateway: &Gateway) {
         if let (Refusal::Unpaid(Unpaid::Exhausted(_)), Some(share)) = (&self.refusal, &self.by) {
             gateway.history.exhausted.note(share.allotment.name());
         }
     }
 
-    /// Whether others hold what lacks, so that waiting may help.
+    /// Whether other requests have reserved the missing quota, so that waiting may help.
     pub(super) fn may_pass(&self) -> bool {
         matches!(self.refusal, Refusal::Unpaid(Unpaid::HeldByOthers { .. }))
     }
 
-    /// The same as long as others hold something.
+    /// Turns an exhausted budget into a temporary refusal that suggests a retry after `wait`.
     fn for_now(self, wait: Duration) -> Self {
         if let Refusal::Unpaid(Unpaid::Exhausted(state)) = self.refusal {
             return Self { refusal: Unpaid::HeldByOthers { state, wait }.into(), ..self };
@@ -81,21 +81,21 @@ impl No {
     }
 }
 
-/// Whether another candidate could take the request.
+/// Whether another candidate could serve the request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Others {
     Left,
     None,
 }
 
-/// Reserves for one candidate.
+/// Reserves the request's cost at one candidate.
 pub(super) async fn hold(routed: Routed<'_>, candidate: usize, others: Others) -> Result<Held, No> {
     let gateway = routed.gateway;
     let wait = gateway.admission_wait();
     let known_by = Instant::now() + wait.max(LEAST_KNOWN);
     let weight = loop {
         match Weight::new(routed, candidate) {
-            // A budget that was just made: the cluster hears of it in a moment.
+            // The budget is new, and the cluster will register it shortly.
             Err(Refusal::Unpaid(Unpaid::NoQuorum { budget: Some(_), .. })) if Instant::now() < known_by => {
                 tokio::time::sleep(FIRST_PAUSE).await;
             }
@@ -117,22 +117,22 @@ pub(super) async fn hold(routed: Routed<'_>, candidate: usize, others: Others) -
     }
     let looking = Instant::now();
     asking.weight.look_closer().await?;
-    deadline += looking.elapsed(); // Nobody waited for a budget meanwhile.
+    deadline += looking.elapsed(); // Counting tokens is not part of the wait.
     match asking.try_all(others, deadline).await? {
         Ok(held) => Ok(held),
-        // That no time was left for a second question says less than the answer to the first.
+        // If the second attempt only timed out, the first refusal is more informative.
         Err(no) => asking.wait(held_by_others.filter(|_| no.is_unsure()).unwrap_or(no), others).await,
     }
 }
 
-/// Whether a share pays for the request at a candidate, too.
+/// Whether `share` also covers the request at `candidate`.
 pub(super) fn is_paid_by(share: &Share, routed: Routed<'_>, candidate: usize) -> bool {
     let account = account(routed, candidate);
     account
         .is_ok_and(|account| account.shares.iter().any(|one| one.allotment.name() == share.allotment.name()))
 }
 
-/// One candidate's hold on its way.
+/// A reservation in progress for one candidate.
 struct Asking<'a> {
     routed: Routed<'a>,
     candidate: usize,
@@ -140,14 +140,15 @@ struct Asking<'a> {
 }
 
 impl Asking<'_> {
-    /// Asks for one length after the other; the inner error: none of them is to be had now.
+    /// Tries each reservation size in turn. The inner error means that none is available now, and the outer error is
+    /// final.
     async fn try_all(&mut self, others: Others, deadline: Instant) -> Result<Result<Held, No>, No> {
         self.weight.weigh();
         let tries = self.weight.decide(Stage::Counted);
         let mut refused: Option<No> = None;
         for (at, one) in tries.iter().enumerate() {
             let now = Instant::now();
-            // One that has to be capped can do with less, and must have time left to ask for it.
+            // A capped request can use a smaller size, so keep half of the time for trying that.
             let is_last = at + 1 == tries.len() || one.way != Way::Capped;
             let until = if is_last { deadline } else { now + deadline.saturating_duration_since(now) / 2 };
             let no = match self.reserve(*one, until).await? {
@@ -155,7 +156,7 @@ impl Asking<'_> {
                 Err(no) => no,
             };
             let goes_on = no.then == OnExhausted::NextPriority && others == Others::Left;
-            // That nobody answered in what time was left says less than what was said before.
+            // A timeout is less informative than an earlier refusal.
             if refused.is_none() || !no.is_unsure() {
                 refused = Some(no);
             }
@@ -169,14 +170,14 @@ impl Asking<'_> {
         Ok(Err(if self.is_guess(&refused) { refused.for_now(self.usual_time()) } else { refused }))
     }
 
-    /// Whether a final no rests on lengths that nobody knows yet, while others run who will tell.
+    /// Whether a refusal is based on default response lengths, while in-flight requests will soon provide real ones.
     fn is_guess(&self, no: &No) -> bool {
         let is_final = matches!(no.refusal, Refusal::Unpaid(Unpaid::Exhausted(_)));
         let is_unknown = self.weight.is_capped() && self.weight.account.habits.length(USUAL[1]).is_none();
         is_final && is_unknown && no.by.as_ref().is_some_and(|share| share.allotment.is_held())
     }
 
-    /// Waits for what others hold, as long as there is time.
+    /// Retries until other requests release enough quota or the wait times out.
     async fn wait(&mut self, mut refused: No, others: Others) -> Result<Held, No> {
         let limits = &self.routed.gateway.limits;
         let patient = limits.patient.try_acquire();
@@ -188,8 +189,8 @@ impl Asking<'_> {
             if waited >= most || goes_on || !refused.may_pass() {
                 return Err(refused);
             }
-            // The ledger said a moment ago that others hold it, and is not asked again by everybody: what they give back is
-            // found here.
+            // The ledger has just reported contention, so waiting requests do not each query it again. They find
+            // released quota on this node.
             let pause = (waited / PAUSE_PART).clamp(FIRST_PAUSE, LONGEST_PAUSE);
             tokio::time::sleep(
                 pause.mul_f64(0.5 + rand::random::<f64>() / 2.0).min(most.saturating_sub(waited)),
@@ -197,14 +198,15 @@ impl Asking<'_> {
             .await;
             match self.try_all(others, Instant::now() + self.routed.gateway.admission_wait()).await? {
                 Ok(held) => return Ok(held),
-                // That nobody answered in time says less than what was said before.
+                // A timeout is less informative than the earlier refusal.
                 Err(no) if no.is_unsure() => {}
                 Err(no) => refused = no,
             }
         }
     }
 
-    /// Holds what an answer of this length may cost, and waits for it until then. The inner error: a shorter one may be had.
+    /// Reserves the cost of a response of `size`, and waits for it until `until`. After the inner error, a smaller size
+    /// may still succeed.
     async fn reserve(&mut self, one: Try, mut until: Instant) -> Result<Result<Held, No>, No> {
         let mut looked_up = false;
         loop {
@@ -223,12 +225,12 @@ impl Asking<'_> {
                 Err(refused) => refused,
             };
             if matches!(why, Why::NotKept { .. }) && !looked_up {
-                // The budget was made anew, under another number.
+                // The budget was recreated with a new ID.
                 quota::forget(&shares[part].budget);
                 self.weight.account = account(self.routed, self.candidate)?;
                 looked_up = true;
             } else if !looked_up && !shares.wallet().is(&self.routed.gateway.member.wallet.current()) {
-                // Another ledger has taken over meanwhile.
+                // The node has switched to another ledger.
                 self.weight.account = account(self.routed, self.candidate)?;
                 (looked_up, until) = (true, Instant::now() + self.routed.gateway.admission_wait());
             } else if self.has_alternative(part) {
@@ -239,7 +241,7 @@ impl Asking<'_> {
         }
     }
 
-    /// Whether another budget of the same group can stand for the one that refused.
+    /// Whether another budget in the same group of alternatives can pay instead of the one that refused.
     fn has_alternative(&self, part: usize) -> bool {
         let group = |share: &Share| share.budget.alternatives;
         let Some(of) = self.weight.account.shares.get(part).and_then(group) else { return false };
@@ -249,7 +251,7 @@ impl Asking<'_> {
     fn refusal(&self, Refused { part, why }: Refused, amount: Amount) -> Result<Result<Held, No>, No> {
         let Some(share @ Share { budget, .. }) = self.weight.account.shares.get(part) else {
             return Err(
-                Unpaid::NoQuorum { budget: None, reason: "this node can't note what it spends" }.into()
+                Unpaid::NoQuorum { budget: None, reason: "this node cannot write to its journal" }.into()
             );
         };
         let then = budget.budget.on_exhausted;
@@ -263,17 +265,17 @@ impl Asking<'_> {
         let no = |unpaid: Unpaid| Ok(Err(No { refusal: unpaid.into(), then, by: Some(share.clone()) }));
         match why {
             Why::Exhausted { until_ms, .. } => no(Unpaid::Exhausted(state(Some(until_ms)))),
-            Why::Dry => Ok(Err(unsure("the cluster was not asked in time"))),
+            Why::Dry => Ok(Err(unsure("this node did not get a lease in time"))),
             Why::Held { .. } => no(Unpaid::HeldByOthers { state: state(None), wait: self.usual_time() }),
             Why::TooLarge { .. } => no(Unpaid::OverBudget(state(None))),
-            Why::Unreachable => Ok(Err(unsure("the cluster did not answer in time"))),
-            Why::NotKept { .. } => Err(unsure("the cluster does not keep it now")),
-            Why::Draining => Err(unsure("this node is leaving")),
-            Why::Crowded { .. } => Err(unsure("too many requests wait for it")),
+            Why::Unreachable => Ok(Err(unsure("the cluster did not respond in time"))),
+            Why::NotKept { .. } => Err(unsure("the cluster has no bucket for this budget")),
+            Why::Draining => Err(unsure("this node is draining")),
+            Why::Crowded { .. } => Err(unsure("too many requests are waiting for this budget")),
         }
     }
 
-    /// How long answers take that run now.
+    /// The typical duration of a response from this model.
     fn usual_time(&self) -> Duration {
         self.weight.account.habits.model.time()
     }

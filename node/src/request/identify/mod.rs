@@ -1,8 +1,7 @@
-//! identify: who is calling? Budgets and the ledger are keyed by what this step verified, never by what a client says
-//! of itself.
+//! Identify: authenticates the client. Budgets and the ledger use only the identity that this step verified.
 //!
-//! What callers have to prove is the rule's to say, so the rule is looked up here, and route follows it. What proved
-//! somebody is taken out of the request: it is for nobody behind us.
+//! Each rule defines its own authentication, so the rule is looked up here and passed to the route step. The client's
+//! credentials are removed from the request, so that they never reach an upstream.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,23 +25,23 @@ use crate::identity::presented::{Places, take_out, usual};
 use crate::identity::token::{Token, Unfit};
 use crate::telemetry::context::Trail;
 
-/// A caller who may go on.
+/// A client that passed authentication.
 pub(crate) struct Caller {
     pub(crate) consumer: Consumer,
-    /// The key that was presented, as budgets know it: never the key itself.
+    /// The name of the API key that was used, never the secret itself.
     pub(crate) api_key: Option<Arc<str>>,
-    /// What that key is for, if not for all that the consumer may call.
+    /// The key's own allowlist, if it restricts the consumer's access further.
     allowed: Option<Arc<Allowed>>,
-    /// What the token says that proved it; null without one.
+    /// The claims of the client's JWT, or null without one.
     pub(crate) claims: Value,
-    /// That token; empty without one.
+    /// The client's JWT, or empty without one.
     pub(crate) token: String,
-    /// The rule whose guard was passed; none where no rule serves the model.
+    /// The rule that the client was authenticated for. None if no rule matches the request.
     pub(crate) rule: Option<Matched>,
 }
 
 impl Caller {
-    /// Whether consumer and key may be used for a model by a rule.
+    /// Checks that the consumer and its key are both allowed to use `model` through `rule`.
     pub(super) fn may_call(&self, rule: &Rule, model: &str) -> Result<(), Refusal> {
         let of_consumer = self.consumer.known().map(|consumer| &consumer.allowed);
         let all = [of_consumer, self.allowed.as_deref()];
@@ -52,20 +51,20 @@ impl Caller {
     }
 }
 
-/// What a caller proved, and with what.
+/// The result of authenticating a request.
 #[derive(Default)]
 struct Proof {
     holder: Option<Holder>,
-    /// Where it stood.
+    /// Where in the request the credentials were found.
     sources: SmallVec<[KeySource; 1]>,
-    /// Headers that it makes, over what the client sent there.
+    /// Headers that authentication sets, replacing the client's values. None removes the header.
     headers: Vec<(HeaderName, Option<HeaderValue>)>,
     claims: Value,
     token: String,
 }
 
-/// Finds the caller. While no `Consumer` was written and no SecurityPolicy guards the rule, every caller is the same anonymous
-/// one: whatever key a request carries was not checked by us, so it identifies nobody.
+/// Authenticates the client. If no Consumer is defined and no SecurityPolicy protects the rule, all clients share one
+/// anonymous identity, because any key that they send is unverified.
 pub(crate) async fn caller(
     sets: &KeySets,
     config: &Active,
@@ -81,7 +80,7 @@ pub(crate) async fn caller(
         let again = route::find(config, accepted);
         let (then, now) = (rule.as_ref().and_then(Matched::access), again.as_ref().and_then(Matched::access));
         if now.map(Arc::as_ptr) != then.map(Arc::as_ptr) {
-            // What was proven leads to a rule that asks for something else.
+            // The added headers select a rule with different authentication requirements.
             proof = prove(sets, config, now, (&accepted.headers, &accepted.uri)).await?;
             write(&mut accepted.headers, &proof.headers);
         }
@@ -101,8 +100,8 @@ pub(crate) async fn caller(
     Ok(Caller { consumer, api_key, allowed, claims: proof.claims, token: proof.token, rule })
 }
 
-/// Who is trusted for it calls for the end user whom the body names, and budgets tell those apart like consumers. Where none
-/// does, nothing is read.
+/// Adds the end user that the body names, if the consumer is trusted to act for end users. The body is only searched if
+/// a budget distinguishes end users.
 fn for_end_user(config: &Active, accepted: &Accepted, consumer: Consumer) -> Consumer {
     match consumer {
         Consumer::Known(known)
@@ -119,7 +118,7 @@ fn for_end_user(config: &Active, accepted: &Accepted, consumer: Consumer) -> Con
     }
 }
 
-/// A client may show several keys of ours: none of them is for whoever is behind us.
+/// Removes any other Tollgate API keys that the client sent, so that they do not reach an upstream.
 fn take_out_others(consumers: &ConsumerTable, headers: &mut HeaderMap, uri: &mut Uri) {
     for source in usual() {
         let places = Places { headers, query: uri.query().unwrap_or_default() };
@@ -129,8 +128,8 @@ fn take_out_others(consumers: &ConsumerTable, headers: &mut HeaderMap, uri: &mut
     }
 }
 
-/// Lets in whoever proves what some rule at a door asks for: what was proven there. Which rule the request leads to is not known
-/// yet, as its body says so.
+/// Accepts a client that meets the authentication requirements of any model rule on the listener. This is for requests
+/// whose rule is not known, for example because the body has not been read yet.
 pub(crate) async fn may_enter(
     sets: &KeySets,
     config: &Active,
@@ -160,7 +159,8 @@ fn write(headers: &mut HeaderMap, made: &[(HeaderName, Option<HeaderValue>)]) {
     }
 }
 
-/// What the rule's policy asks for; where that proves nobody, what Consumers ask for.
+/// Applies the rule's SecurityPolicy. If that identifies no client, requires a Consumer's credentials, unless access is
+/// open.
 async fn prove(
     sets: &KeySets,
     config: &Active,
@@ -186,7 +186,7 @@ async fn prove(
     Ok(proof)
 }
 
-/// One of the policy's own clients. A client that is a Consumer as well, by the same key, is that one.
+/// Authenticates with one of the policy's API keys. If a Consumer has the same key, the client is that Consumer.
 fn by_policy(
     config: &Active,
     keys: &ApiKeyAccess,
@@ -208,7 +208,7 @@ fn by_policy(
     Ok(())
 }
 
-/// A token of one of the policy's issuers. Its subject is a Consumer, or else a caller of its own.
+/// Authenticates with a JWT from one of the policy's issuers. A subject that matches no Consumer gets its own identity.
 async fn by_token(
     sets: &KeySets,
     config: &Active,
@@ -216,7 +216,7 @@ async fn by_token(
     places: &Places<'_>,
     proof: &mut Proof,
 ) -> Result<(), Refusal> {
-    // Nobody but an issuer says what it claims.
+    // Clear all claim headers first, so that a client cannot forge them.
     let claims = issuers.iter().flat_map(|issuer| &issuer.claims);
     proof.headers.extend(claims.map(|claim| (claim.header.clone(), None)));
     let mut refusal = None;
@@ -250,14 +250,14 @@ async fn by_token(
     }
 }
 
-/// The token, if it is what it says.
+/// Parses and verifies a JWT. If its signing key is unknown, retries with a newer JWKS.
 async fn verified<'t>(sets: &KeySets, issuer: &Issuer, text: &'t str) -> Result<Token<'t>, Refusal> {
     let bad = |why: Unfit| Refusal::BadToken { reason: why.reason() };
     let token = Token::parse(text).map_err(bad)?;
     let keys = async |wanted| {
         let keys = sets.of(&issuer.jwks, wanted).await;
         keys.map_err(|reason| {
-            tracing::warn!(issuer = %issuer.name, %reason, "tokens can't be verified");
+            tracing::warn!(issuer = %issuer.name, %reason, "cannot verify tokens: the JWKS is unavailable");
             Refusal::NoKeySet { issuer: issuer.name.clone() }
         })
     };
@@ -268,7 +268,7 @@ async fn verified<'t>(sets: &KeySets, issuer: &Issuer, text: &'t str) -> Result<
     verdict.map(|()| token).map_err(bad)
 }
 
-/// The subject of a token that no Consumer claims.
+/// Creates an identity for a JWT subject that matches no Consumer.
 fn stranger(issuer: &Issuer, subject: &str) -> Holder {
     let (namespace, _) = issuer.name.split_once('/').unwrap_or_default();
     holder(Arc::new(tollgate_crds::Consumer {
@@ -284,12 +284,12 @@ fn stranger(issuer: &Issuer, subject: &str) -> Holder {
     }))
 }
 
-/// Who came with a token has no key.
+/// The identity of a client that authenticated with a JWT instead of an API key.
 fn holder(consumer: Arc<tollgate_crds::Consumer>) -> Holder {
     Holder { consumer, key: "".into(), not_after_s: None, allowed: None }
 }
 
-/// A Consumer, by a key or by a token of an issuer that some policy knows.
+/// Authenticates a Consumer by API key, or by a JWT from an issuer that any policy defines.
 async fn known(sets: &KeySets, config: &Active, places: &Places<'_>) -> Result<(Holder, KeySource), Refusal> {
     let quota = &config.snapshot.quota;
     let refusal = match by_key(&quota.consumers, places) {
@@ -310,7 +310,7 @@ async fn known(sets: &KeySets, config: &Active, places: &Places<'_>) -> Result<(
                     let source = KeySource::Header { name, prefix: prefix.into() };
                     return Ok((holder(Arc::clone(consumer)), source));
                 }
-                refusal = Refusal::BadToken { reason: "its subject is no consumer here" };
+                refusal = Refusal::BadToken { reason: "the subject (`sub`) matches no Consumer" };
             }
             Err(why) => refusal = why,
         }
@@ -318,7 +318,7 @@ async fn known(sets: &KeySets, config: &Active, places: &Places<'_>) -> Result<(
     Err(refusal)
 }
 
-/// A key of a Consumer, wherever SDKs put theirs: with keys for others beside it, the one that is known counts.
+/// Looks for a Consumer's API key in every location that SDKs use. Unknown keys are ignored if a valid one is present.
 fn by_key(consumers: &ConsumerTable, places: &Places<'_>) -> Result<(Holder, KeySource), Refusal> {
     let now_s = now_s();
     let mut refusal = Refusal::NoKey;

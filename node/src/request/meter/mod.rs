@@ -1,4 +1,4 @@
-//! meter: what did the answer cost, and how fast did it come? Watches the bytes pass; holds none of them up.
+//! Meter: measures a response's token usage and timing as it passes through, without delaying it.
 
 use std::time::Instant;
 
@@ -12,17 +12,17 @@ use super::forward::Reply;
 use super::route::Plan;
 use crate::telemetry::pace::Pace;
 
-/// Bytes of text that one token stands for where the provider gave no count: the usual figure for English prose.
+/// Bytes per token for estimates, when the provider reports no usage. This is typical of English text.
 const BYTES_PER_TOKEN: u64 = 4;
 
-/// An answer that is being watched.
+/// A response that is being metered.
 pub(crate) struct Metered {
     pub(crate) reply: Reply,
     pub(crate) plan: Plan,
     pub(crate) pace: Pace,
 }
 
-/// Begins to watch.
+/// Starts metering a response.
 pub(crate) fn observe(reply: Reply, plan: Plan) -> Metered {
     let mut metered = Metered { reply, plan, pace: Pace::default() };
     metered.tick(Instant::now());
@@ -30,7 +30,7 @@ pub(crate) fn observe(reply: Reply, plan: Plan) -> Metered {
 }
 
 impl Metered {
-    /// To be called after each chunk, with the time: notes it if output came.
+    /// Records the output timing. Call this after each chunk.
     pub(crate) fn tick(&mut self, now: Instant) {
         if self.reply.reading.seen().output_events > 0 {
             self.pace.record(now);
@@ -38,11 +38,11 @@ impl Metered {
     }
 }
 
-/// What passed, in tokens.
+/// The usage of a request, and how reliable that number is.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Counted {
     pub(crate) usage: Usage,
-    /// What is billed apart, and the ledger does not tell apart.
+    /// Usage that has its own price but no column in the ledger.
     pub(crate) aside: Aside,
     pub(crate) certainty: Certainty,
 }
@@ -54,9 +54,10 @@ impl Counted {
     }
 }
 
-/// What passed: the provider's figures, or a count of what passed where it gave none.
+/// Returns the usage that the provider reported, or an estimate where it reported none.
 ///
-/// `request_bytes` bounds the input, unless it has sound or images; a chunk that carried output was at least one token.
+/// The input is estimated from `request_bytes`, unless it contains audio or images. Each output event counts as at
+/// least one token.
 pub(crate) fn count(seen: &Seen, request_bytes: usize) -> Counted {
     let (usage, certainty) = usage(seen, request_bytes);
     let hour_cache_input = seen.usage.map_or(0, |reported| reported.hour_cache_input);
@@ -68,25 +69,25 @@ pub(crate) fn count(seen: &Seen, request_bytes: usize) -> Counted {
     Counted { usage, aside, certainty }
 }
 
-/// The same figures for whoever prices them.
+/// Converts search counts to the type that pricing uses.
 pub(crate) fn searches(made: tollgate_api::searches::Searches) -> Searches {
     let tollgate_api::searches::Searches { web, files } = made;
     Searches { web, files }
 }
 
-/// The parts of `usage` that are sound and images.
+/// The audio and image tokens within `usage`.
 fn modalities(seen: &Seen, usage: &Usage) -> Modalities {
     let tollgate_api::modalities::Modalities { audio, images } = seen.modalities;
     let tokens = |tollgate_api::modalities::Tokens { input, cached_input, output }| Tokens {
         input,
         cached_input,
-        // What nobody counts is made of nothing else.
+        // Without reported usage, all output of a media response counts as media.
         output: if seen.usage.is_none() && seen.likely.is_some() { usage.output } else { output },
     };
     Modalities { audio: tokens(audio), images: tokens(images) }
 }
 
-/// Tokens that a request of text likely has.
+/// Estimates the input tokens of a text request.
 pub(crate) fn likely_input(request_bytes: usize) -> u64 {
     (request_bytes as u64).div_ceil(BYTES_PER_TOKEN)
 }
@@ -100,9 +101,9 @@ fn usage(seen: &Seen, request_bytes: usize) -> (Usage, Certainty) {
         Some(reported) if seen.complete && reported.input > 0 => (converted(reported), Certainty::Reported),
         Some(reported) => {
             let mut usage = converted(reported);
-            // No request is without input: a provider that says so left it out.
+            // Every request has input, so 0 means that the provider omitted the count.
             usage.input = if usage.input == 0 { input } else { usage.input };
-            // Anthropic tells the input at the start; the output so far is at least what passed.
+            // Anthropic reports the input at the start of a stream. The output so far is at least what was observed.
             usage.output = if seen.complete { usage.output } else { usage.output.max(passed) };
             usage.total = usage.input.saturating_add(usage.output);
             (usage, Certainty::Estimated)
@@ -128,7 +129,7 @@ fn converted(reported: tollgate_api::canonical::Usage) -> Usage {
     Usage { input, cached_input, cache_creation_input, output, reasoning, total }
 }
 
-/// The same figures for whoever reads answers.
+/// Converts usage to the type that the dialects use.
 pub(crate) fn reported(usage: Usage) -> tollgate_api::canonical::Usage {
     let Usage { input, cached_input, cache_creation_input, output, reasoning, total } = usage;
     tollgate_api::canonical::Usage {
@@ -147,7 +148,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_providers_figures_first_then_a_count_of_what_passed() {
+    fn reported_usage_is_preferred_over_an_estimate() {
         let reported =
             tollgate_api::canonical::Usage { input: 10, output: 3, total: 13, ..Default::default() };
         let no_input = tollgate_api::canonical::Usage { input: 0, ..reported };
@@ -161,12 +162,12 @@ mod tests {
         #[rustfmt::skip]
         let cases = [
             // seen                              input output certainty              why
-            (seen(Some(reported), true, 999, 99), 10,  3, Certainty::Reported,  "the provider counts, not we"),
-            (seen(Some(reported), false, 40, 5),  10, 10, Certainty::Estimated, "input is known, output passed on"),
-            (seen(Some(reported), false, 0, 0),   10,  3, Certainty::Estimated, "it said three already"),
-            (seen(Some(no_input), true, 999, 9),  25,  3, Certainty::Estimated, "input is never nothing"),
-            (seen(None, true, 40, 5),             25, 10, Certainty::Estimated, "a provider that never says"),
-            (seen(None, false, 5, 5),             25,  5, Certainty::Estimated, "a chunk is a token at least"),
+            (seen(Some(reported), true, 999, 99), 10,  3, Certainty::Reported,  "reported usage wins"),
+            (seen(Some(reported), false, 40, 5),  10, 10, Certainty::Estimated, "more output followed the report"),
+            (seen(Some(reported), false, 0, 0),   10,  3, Certainty::Estimated, "the report is a lower bound"),
+            (seen(Some(no_input), true, 999, 9),  25,  3, Certainty::Estimated, "input is never zero"),
+            (seen(None, true, 40, 5),             25, 10, Certainty::Estimated, "no usage is reported"),
+            (seen(None, false, 5, 5),             25,  5, Certainty::Estimated, "a chunk is at least one token"),
         ];
         for (seen, input, output, certainty, why) in cases {
             let (usage, got) = usage(&seen, 100);

@@ -1,4 +1,4 @@
-//! What is left of a budget, as far as this node knows, in words and in the headers that the dialects' SDKs read.
+//! Formats a budget's balance, as known to this node, for error messages and for each dialect's rate limit headers.
 
 use std::fmt::{self, Write as _};
 use std::ops::Range;
@@ -15,13 +15,13 @@ use tollgate_ratelimit::unit::{Amount, Unit};
 
 use crate::quota::Left;
 
-/// Farther away is never: the ledger's word for budgets that are not whole again.
+/// A reset later than this (100 years) means never. The ledger uses such times for budgets that do not reset.
 const NEVER_MS: u64 = 100 * 366 * 24 * 60 * 60 * 1_000;
 
-/// Two amounts, and a century in hours, minutes and seconds, or a moment.
+/// Enough for two amounts plus a duration of up to 100 years or a timestamp.
 const LONGEST_TEXT: usize = 64;
 
-/// Headers for the limit, for what is left, and for when more comes.
+/// The names of the limit, remaining and reset headers.
 type Names = [HeaderName; 3];
 
 static OPENAI_REQUESTS: Names =
@@ -53,13 +53,13 @@ const fn names([limit, left, reset]: [&'static str; 3]) -> Names {
     [HeaderName::from_static(limit), HeaderName::from_static(left), HeaderName::from_static(reset)]
 }
 
-/// See the file's purpose.
+/// The state of a budget when it refused a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct BudgetState {
     budget: String,
     unit: Unit,
     limit: Amount,
-    /// What the request may take at most.
+    /// The max amount that the request may use.
     asked: Amount,
     left: Left,
 }
@@ -70,22 +70,22 @@ impl BudgetState {
         Self { budget: budget.resource.clone(), unit: unit.clone(), limit: *limit, asked, left }
     }
 
-    /// Which one.
+    /// The budget's kind and name, such as `Budget default/acme`.
     pub(crate) fn budget(&self) -> &str {
         &self.budget
     }
 
-    /// What the request may take, in words.
+    /// The requested amount with its unit, such as `51 tokens`.
     pub(crate) fn amount(&self) -> String {
         shown(self.asked, &self.unit)
     }
 
-    /// When more comes.
+    /// The time until more quota is available.
     pub(crate) fn until(&self) -> Option<Duration> {
         until(self.left)
     }
 
-    /// Writes the headers.
+    /// Writes the rate limit headers.
     pub(crate) fn write(&self, dialect: Dialect, now_ms: u64, headers: &mut HeaderMap) {
         write((&self.unit, self.limit), self.left, (dialect, now_ms), headers);
     }
@@ -95,7 +95,7 @@ fn until(left: Left) -> Option<Duration> {
     left.until_ms.filter(|until_ms| *until_ms < NEVER_MS).map(Duration::from_millis)
 }
 
-/// Writes the headers of a budget of so much: the limit, what is left, and when more comes.
+/// Writes a budget's limit, remaining and reset headers.
 pub(crate) fn write(
     (unit, limit): (&Unit, Amount),
     left: Left,
@@ -103,7 +103,7 @@ pub(crate) fn write(
     headers: &mut HeaderMap,
 ) {
     let Some([limit_name, left_name, reset_name]) = headers_of(unit, dialect) else { return };
-    // All answers have them: the three values are parts of one text.
+    // This runs for every response, so the three values share one allocation.
     let mut text = String::with_capacity(LONGEST_TEXT);
     let mut digits = itoa::Buffer::new();
     text.push_str(digits.format(limit));
@@ -118,9 +118,9 @@ pub(crate) fn write(
     }
     let text = Bytes::from(text);
     let value = |range: Range<usize>| {
-        HeaderValue::from_maybe_shared(text.slice(range)).expect("digits and letters are fine in headers")
+        HeaderValue::from_maybe_shared(text.slice(range)).expect("numbers and times are valid header values")
     };
-    // Several budgets may have a header: it tells of the one that is written last, and of no other.
+    // Several budgets may map to the same headers. All three must describe the budget that was written last.
     headers.insert(limit_name, value(0..limit_end));
     headers.insert(left_name, value(limit_end..left_end));
     if left_end < text.len() {
@@ -130,8 +130,7 @@ pub(crate) fn write(
     }
 }
 
-/// The headers of a unit: the limit, what is left, and when more comes. What is neither requests nor tokens has none that an
-/// SDK would read.
+/// The header names for a unit. SDKs only read headers for requests and tokens.
 fn headers_of(unit: &Unit, dialect: Dialect) -> Option<&'static Names> {
     let names = match (dialect, unit) {
         (_, Unit::Cost | Unit::Expression(_)) | (Dialect::Gemini | Dialect::Cohere, _) => return None,
@@ -156,7 +155,7 @@ fn headers_of(unit: &Unit, dialect: Dialect) -> Option<&'static Names> {
 
 impl fmt::Display for BudgetState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} of {}", self.budget, shown(self.limit, &self.unit))
+        write!(f, "{} (limit: {})", self.budget, shown(self.limit, &self.unit))
     }
 }
 
@@ -174,7 +173,7 @@ fn shown(amount: Amount, unit: &Unit) -> String {
     format!("{amount} {name}")
 }
 
-/// As OpenAI writes spans: `1h2m3s`, `6m0s`, `1.5s`, `20ms`.
+/// Writes a duration in OpenAI's format: `1h2m3s`, `6m0s`, `1.5s`, `20ms`.
 fn span(time: Duration, text: &mut String) {
     let (s, ms) = (time.as_secs(), time.subsec_millis());
     let mut parts = |parts: &[(u64, &str)]| {
@@ -195,11 +194,11 @@ fn span(time: Duration, text: &mut String) {
     }
 }
 
-/// As Anthropic writes moments: RFC 3339, in whole seconds. Nothing where the time is past all calendars.
+/// Writes a timestamp in Anthropic's format: RFC 3339, in whole seconds. Writes nothing if the time is out of range.
 fn moment(now_ms: u64, until: Duration, text: &mut String) {
     let at_s = Duration::from_millis(now_ms).saturating_add(until).as_millis().div_ceil(1_000);
     if let Some(at) = i64::try_from(at_s).ok().and_then(|at_s| Timestamp::from_second(at_s).ok()) {
-        write!(text, "{at}").expect("a string takes all that is written");
+        write!(text, "{at}").expect("writing to a String cannot fail");
     }
 }
 
@@ -213,16 +212,16 @@ mod tests {
     }
 
     #[test]
-    fn each_dialects_sdk_reads_what_is_left() {
+    fn each_dialect_gets_its_rate_limit_headers() {
         #[rustfmt::skip]
         let rows: [(BudgetState, Dialect, &[&str], &str); 7] = [
             (state(Unit::TotalTokens, Some(90_000)), Dialect::OpenAi, &["x-ratelimit-limit-tokens: 600", "x-ratelimit-remaining-tokens: 33", "x-ratelimit-reset-tokens: 1m30s"], "tokens"),
             (state(Unit::Requests, Some(1_500)), Dialect::OpenAi, &["x-ratelimit-limit-requests: 600", "x-ratelimit-remaining-requests: 33", "x-ratelimit-reset-requests: 1.5s"], "requests"),
-            (state(Unit::InputTokens, None), Dialect::OpenAi, &["x-ratelimit-limit-tokens: 600", "x-ratelimit-remaining-tokens: 33"], "never whole again"),
-            (state(Unit::InputTokens, Some(1_500)), Dialect::Anthropic, &["anthropic-ratelimit-input-tokens-limit: 600", "anthropic-ratelimit-input-tokens-remaining: 33", "anthropic-ratelimit-input-tokens-reset: 1970-01-01T00:00:03Z"], "a kind of its own, and a moment"),
-            (state(Unit::OutputTokens, None), Dialect::Anthropic, &["anthropic-ratelimit-output-tokens-limit: 600", "anthropic-ratelimit-output-tokens-remaining: 33"], "the other kind"),
-            (state(Unit::Cost, Some(1)), Dialect::OpenAi, &[], "money has no header"),
-            (state(Unit::Cost, Some(1)), Dialect::Anthropic, &[], "in neither"),
+            (state(Unit::InputTokens, None), Dialect::OpenAi, &["x-ratelimit-limit-tokens: 600", "x-ratelimit-remaining-tokens: 33"], "never resets"),
+            (state(Unit::InputTokens, Some(1_500)), Dialect::Anthropic, &["anthropic-ratelimit-input-tokens-limit: 600", "anthropic-ratelimit-input-tokens-remaining: 33", "anthropic-ratelimit-input-tokens-reset: 1970-01-01T00:00:03Z"], "input has its own headers, with a timestamp"),
+            (state(Unit::OutputTokens, None), Dialect::Anthropic, &["anthropic-ratelimit-output-tokens-limit: 600", "anthropic-ratelimit-output-tokens-remaining: 33"], "output has its own headers"),
+            (state(Unit::Cost, Some(1)), Dialect::OpenAi, &[], "cost has no header"),
+            (state(Unit::Cost, Some(1)), Dialect::Anthropic, &[], "in either dialect"),
         ];
         for (state, dialect, want, why) in rows {
             let mut headers = HeaderMap::new();
@@ -237,15 +236,15 @@ mod tests {
     }
 
     #[test]
-    fn a_header_tells_of_the_last_budget_alone() {
+    fn headers_describe_only_the_last_budget() {
         let mut headers = HeaderMap::new();
         state(Unit::TotalTokens, Some(90_000)).write(Dialect::OpenAi, 0, &mut headers);
         state(Unit::TotalTokens, None).write(Dialect::OpenAi, 0, &mut headers);
-        assert_eq!(headers.get("x-ratelimit-reset-tokens"), None, "it is never whole again");
+        assert_eq!(headers.get("x-ratelimit-reset-tokens"), None, "the last budget never resets");
     }
 
     #[test]
-    fn spans_are_written_as_openai_writes_them() {
+    fn durations_use_openais_format() {
         #[rustfmt::skip]
         let rows = [(20, "20ms"), (1_000, "1s"), (1_050, "1.05s"), (60_000, "1m0s"), (3_600_000, "1h0m0s"), (90_061_000, "25h1m1s")];
         for (ms, want) in rows {

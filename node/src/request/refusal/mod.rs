@@ -1,7 +1,7 @@
-//! Every way to say no, and the one table that turns it into HTTP.
+//! Every reason to refuse a request, and its mapping to an HTTP error response.
 //!
-//! The message is for the client: it says what was expected, what came, and where. It names no key, no upstream address
-//! and nothing of this machine.
+//! Messages are for clients: they state what was expected and what was received. They never contain a secret, an
+//! upstream address or details of this machine.
 
 pub(super) mod budget_state;
 pub(super) mod unpaid;
@@ -20,16 +20,16 @@ use super::stream::ReplyBody;
 use crate::telemetry::context::{End, Setback, Trail};
 use unpaid::Unpaid;
 
-/// Both SDKs obey it, above their own judgement of a status.
+/// The OpenAI and Anthropic SDKs follow this header instead of deciding by the status code.
 pub(crate) const SHOULD_RETRY: HeaderName = HeaderName::from_static("x-should-retry");
 
-/// A normal no.
+/// The reason why a request is not served.
 #[derive(Debug)]
 pub(crate) enum Refusal {
     UnknownPath {
         path: String,
     },
-    /// Another listener serves this host than the one for which the connection was begun.
+    /// The request's host belongs to a different listener than the connection's SNI.
     Misdirected {
         host: String,
     },
@@ -63,13 +63,13 @@ pub(crate) enum Refusal {
     MissingCredential {
         header: HeaderName,
     },
-    /// Nobody proved to be anybody.
+    /// The request has no API key.
     NoKey,
     UnknownKey,
     ExpiredKey {
         key: String,
     },
-    /// Who calls is known, and may not call this.
+    /// The client is authenticated, but not allowed to use this model, route or Gateway.
     Barred {
         who: String,
         what: Barred,
@@ -79,11 +79,11 @@ pub(crate) enum Refusal {
     BadToken {
         reason: &'static str,
     },
-    /// Tokens can't be verified now.
+    /// The issuer's JWKS is unavailable, so its tokens cannot be verified.
     NoKeySet {
         issuer: String,
     },
-    /// Budgets do not pay for it.
+    /// A budget refused the request.
     Unpaid(Unpaid),
     Busy {
         limit: u64,
@@ -95,11 +95,11 @@ pub(crate) enum Refusal {
         backend: String,
         reason: &'static str,
     },
-    /// The backend does not know the credential that the gateway showed.
+    /// The backend rejected the gateway's credential.
     NotTaken {
         backend: String,
     },
-    /// It is there, and nobody behind it.
+    /// The backend has no ready endpoint.
     NoEndpoint {
         backend: String,
     },
@@ -111,14 +111,14 @@ pub(crate) enum Refusal {
         backend: String,
         reason: String,
     },
-    /// The upstream's own no, already in the client's dialect.
+    /// An error response from the upstream, already translated to the client's dialect.
     Upstream {
         status: StatusCode,
         headers: Box<HeaderMap>,
         body: Bytes,
     },
     BadQuery(ApiError),
-    /// The upstream began a stream, and the first that it said was an error.
+    /// The upstream's stream reported an error before any output.
     FailedAtOnce(ApiError),
     /// An MCP message is invalid, or names something that does not exist.
     Mcp(Box<Fault>),
@@ -142,7 +142,7 @@ impl From<Unpaid> for Refusal {
 }
 
 impl Refusal {
-    /// The answer, in the client's dialect, with what makes its SDK back off rightly.
+    /// Builds the error response in the client's dialect, with the headers that control SDK retries.
     pub(crate) fn into_response(self, dialect: Dialect, trail: &mut Trail) -> Response<ReplyBody> {
         self.record(trail);
         let retry = self.retry();
@@ -191,7 +191,7 @@ impl Refusal {
         if let Self::Unpaid(unpaid) = self { unpaid.budget().map(str::to_owned) } else { None }
     }
 
-    /// A word for logs and metrics, without anything that a client can choose.
+    /// A fixed label for logs and metrics. It contains no client input.
     pub(crate) const fn name(&self) -> &'static str {
         match self {
             Self::UnknownPath { .. } => "unknown_path",
@@ -268,7 +268,7 @@ impl Refusal {
         }
     }
 
-    /// The refusal as an error object, not yet in a dialect.
+    /// Converts the refusal to a dialect-independent error.
     pub(crate) fn into_error(self) -> ApiError {
         let (status, kind) = self.outcome();
         let error = ApiError { status, kind, message: self.message(), code: None, param: None };
@@ -313,7 +313,7 @@ impl Refusal {
         }
     }
 
-    /// The one table to HTTP.
+    /// Maps each refusal to its HTTP status and error type.
     fn outcome(&self) -> (StatusCode, ErrorKind) {
         use ErrorKind as Kind;
         use StatusCode as Code;
@@ -349,74 +349,70 @@ impl Refusal {
         }
     }
 
-    /// What was expected, what came, and where.
+    /// The error message for the client.
     pub(crate) fn message(&self) -> String {
         match self {
             Self::UnknownPath { path } => format!(
-                "no endpoint at {path}; there are /v1/chat/completions, /v1/completions, /v1/embeddings, \
-                 /v1/responses, /v1/messages, /v1/audio/…, /v1/images/… and /v1/models"
+                "unknown path {path}; supported paths include /v1/chat/completions, /v1/completions, \
+                 /v1/embeddings, /v1/responses, /v1/messages, /v1/audio/…, /v1/images/… and /v1/models"
             ),
             Self::Misdirected { host } => {
-                format!("this connection was begun for another host than {host}; connect anew for it")
+                format!("host {host} does not match this connection's TLS server name; open a new connection")
             }
-            Self::WrongMethod { got, path, expected } => format!("{path} takes {expected}, got {got}"),
-            Self::NoWebSocket => "WebSocket is not supported here; send the request with POST".to_owned(),
+            Self::WrongMethod { got, path, expected } => format!("{path} requires {expected}, got {got}"),
+            Self::NoWebSocket => "WebSocket is not supported on this path; use HTTP POST".to_owned(),
             Self::EncodedBody { encoding } => {
-                format!(
-                    "the content-encoding {encoding} is not supported; send the body as gzip or uncompressed"
-                )
+                format!("unsupported content-encoding {encoding}; send the body as gzip or uncompressed")
             }
             Self::TooLarge { limit } => format!("the request body is larger than the limit of {limit} bytes"),
             Self::BodyTimeout { timeout } => {
-                format!("the request body did not arrive whole within {} s", timeout.as_secs())
+                format!("the complete request body was not received within {} s", timeout.as_secs())
             }
-            Self::BrokenBody { reason } => format!("the request body broke off: {reason}"),
+            Self::BrokenBody { reason } => format!("could not read the request body: {reason}"),
             Self::Malformed(malformed) => malformed.message.clone(),
-            Self::UnknownModel { model } => format!(
-                "no route serves the model `{model}`; GET /v1/models lists those that are served here"
-            ),
+            Self::UnknownModel { model } => {
+                format!("no route serves the model `{model}`; GET /v1/models lists the available models")
+            }
             Self::NoBackend { route } => {
-                format!("route {route} has no usable backend; its status says why")
+                format!("route {route} has no usable backend; see the route's status for details")
             }
             Self::Untranslatable(untranslatable) => untranslatable.message.clone(),
-            Self::MissingCredential { header } => format!(
-                "this model takes the provider's key from the request header {header}, which is missing"
-            ),
+            Self::MissingCredential { header } => {
+                format!("missing header {header}: this model requires your own provider API key")
+            }
             Self::NoKey => {
-                "an API key is needed: in the header Authorization (Bearer …), x-api-key or api-key"
+                "missing API key; send it in the Authorization (Bearer), x-api-key or api-key header"
                     .to_owned()
             }
-            Self::UnknownKey => "the API key that was sent is not valid here".to_owned(),
+            Self::UnknownKey => "invalid API key".to_owned(),
             Self::ExpiredKey { key } => format!("the API key {key} has expired"),
             Self::Barred { who, what, model } => barred(who, *what, model),
-            Self::NoToken => "a token is needed: in the header Authorization (Bearer …)".to_owned(),
-            Self::BadToken { reason } => format!("the token that was sent is not valid here: {reason}"),
+            Self::NoToken => "missing token; send a JWT in the Authorization (Bearer) header".to_owned(),
+            Self::BadToken { reason } => format!("invalid token: {reason}"),
             Self::NoKeySet { issuer } => {
-                format!("tokens of {issuer} can't be verified now, since its keys can't be had; try again")
+                format!("cannot verify the token: the JWKS of {issuer} is unavailable; try again")
             }
             Self::Unpaid(unpaid) => unpaid.to_string(),
             Self::Busy { limit } => {
-                format!("this node is at its limit of {limit} running requests; try again")
+                format!("this node has reached its limit of {limit} concurrent requests; try again")
             }
             Self::NoRoom { limit } => {
-                format!("this node is at its limit of {limit} bytes of request bodies; try again")
+                format!("this node has reached its limit of {limit} bytes for request bodies; try again")
             }
             Self::Unreachable { backend, reason } => {
                 format!("backend {backend} could not be reached: {reason}")
             }
             Self::NotTaken { backend } => {
-                format!(
-                    "backend {backend} does not take the credential that this gateway has for it; tell its operator"
-                )
+                format!("backend {backend} rejected the gateway's credential; contact the gateway operator")
             }
-            Self::NoEndpoint { backend } => format!("nobody behind {backend} is ready; try again"),
+            Self::NoEndpoint { backend } => format!("backend {backend} has no ready endpoint; try again"),
             Self::UpstreamTimeout { backend, timeout } => {
-                format!("backend {backend} did not answer within {} ms", timeout.as_millis())
+                format!("backend {backend} did not respond within {} ms", timeout.as_millis())
             }
             Self::BrokenAnswer { backend, reason } => {
-                format!("backend {backend} gave a broken answer: {reason}")
+                format!("backend {backend} returned an invalid response: {reason}")
             }
-            Self::Upstream { status, .. } => format!("the backend refused with status {status}"),
+            Self::Upstream { status, .. } => format!("the backend responded with status {status}"),
             Self::BadQuery(error) | Self::FailedAtOnce(error) => error.message.clone(),
             Self::Mcp(fault) => fault.message.clone(),
             Self::McpForbidden { message, .. } => message.clone(),
@@ -426,13 +422,13 @@ impl Refusal {
 
 fn barred(who: &str, what: Barred, model: &str) -> String {
     match what {
-        Barred::Model if !model.is_empty() => format!("{who} may not be used for the model `{model}`"),
-        Barred::Model | Barred::Route => format!("{who} may not be used for this route"),
-        Barred::Gateway => format!("{who} may not be used at this Gateway"),
+        Barred::Model if !model.is_empty() => format!("{who} is not allowed to use the model `{model}`"),
+        Barred::Model | Barred::Route => format!("{who} is not allowed to use this route"),
+        Barred::Gateway => format!("{who} is not allowed to use this Gateway"),
     }
 }
 
-/// What the client should be told about trying again.
+/// The retry advice for the client.
 enum Retry {
     AsTheStatusSays,
     After(Duration),

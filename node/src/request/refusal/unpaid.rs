@@ -1,4 +1,4 @@
-//! The ways in which budgets say no, and what each means to a client: wait, come later, or never.
+//! Refusals that budgets cause, and whether and when the client should retry after each.
 
 use std::fmt;
 use std::time::Duration;
@@ -9,25 +9,25 @@ use tollgate_runtime::clock::in_words;
 
 use super::budget_state::BudgetState;
 
-/// Clients of some SDKs sleep for whatever they are told: nobody is told to wait for longer than this. They are told not to
-/// try again instead, and when more comes.
+/// The max `Retry-After`. Some SDKs sleep for any duration that they are given, so for a longer wait the client is told
+/// not to retry, and the message states when quota is available.
 const LONGEST_WAIT: Duration = Duration::from_mins(1);
-/// What is held now comes back as requests end.
+/// The min `Retry-After` for temporary conditions, such as quota that in-flight requests will release.
 const SOON: Duration = Duration::from_secs(1);
 
-/// A normal no.
+/// The reason why a budget refused a request.
 #[derive(Debug)]
 pub(crate) enum Unpaid {
-    /// A budget is spent.
+    /// The budget has no quota left.
     Exhausted(Box<BudgetState>),
-    /// Requests that run hold what is left of a budget; half of them have ended after so long.
+    /// In-flight requests have reserved the remaining quota. `wait` is their median duration.
     HeldByOthers {
         state: Box<BudgetState>,
         wait: Duration,
     },
-    /// The request alone is more than a budget ever has.
+    /// The request alone exceeds the budget's limit.
     OverBudget(Box<BudgetState>),
-    /// Nobody can say now what is left.
+    /// The balance cannot be checked right now.
     NoQuorum {
         budget: Option<String>,
         reason: &'static str,
@@ -37,21 +37,21 @@ pub(crate) enum Unpaid {
         model: String,
         backend: String,
     },
-    /// A budget's expression fails for this request.
+    /// The budget's cost expression failed for this request.
     Uncountable {
         budget: String,
     },
     KeyTooLong {
         budget: String,
     },
-    /// A budget was rejected: nobody knows what it leaves to whom it covers.
+    /// The budget's configuration is invalid, so its limit is unknown.
     Unread {
         budget: String,
     },
 }
 
 impl Unpaid {
-    /// For logs and metrics.
+    /// A fixed label for logs and metrics.
     pub(crate) const fn name(&self) -> &'static str {
         match self {
             Self::Exhausted(_) => "budget_exhausted",
@@ -65,7 +65,7 @@ impl Unpaid {
         }
     }
 
-    /// After which it is worth to try again. None: never with this request.
+    /// How long the client should wait before a retry. None if it should not retry.
     pub(crate) fn pause(&self) -> Option<Duration> {
         match self {
             Self::Exhausted(state) => state.until().filter(|until| *until <= LONGEST_WAIT),
@@ -79,7 +79,7 @@ impl Unpaid {
         }
     }
 
-    /// As HTTP, and in the dialects' words.
+    /// The HTTP status and error type.
     pub(crate) fn outcome(&self) -> (StatusCode, ErrorKind) {
         match self {
             Self::Exhausted(_) if self.pause().is_some() => {
@@ -98,7 +98,7 @@ impl Unpaid {
         }
     }
 
-    /// The resource that said no.
+    /// The name of the budget that refused.
     pub(crate) fn budget(&self) -> Option<&str> {
         match self {
             Self::Exhausted(state) | Self::HeldByOthers { state, .. } | Self::OverBudget(state) => {
@@ -112,7 +112,7 @@ impl Unpaid {
         }
     }
 
-    /// The budget that said no.
+    /// The state of the budget that refused.
     pub(crate) fn state(&self) -> Option<&BudgetState> {
         match self {
             Self::Exhausted(state) | Self::HeldByOthers { state, .. } | Self::OverBudget(state) => {
@@ -131,42 +131,39 @@ impl fmt::Display for Unpaid {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Exhausted(state) => match state.until() {
-                Some(until) => write!(f, "{state} is used up; more comes in {}", in_words(until)),
-                None => write!(f, "{state} is used up"),
+                Some(until) => write!(f, "{state} is exhausted; more is available in {}", in_words(until)),
+                None => write!(f, "{state} is exhausted"),
             },
             Self::HeldByOthers { state, .. } => {
-                write!(f, "requests that run now hold what is left of {state}; try again")
+                write!(f, "in-flight requests have reserved the rest of {state}; try again")
             }
             Self::OverBudget(state) => {
-                write!(f, "this request may take {}, which is more than {state} ever has", state.amount())
+                write!(f, "this request may use up to {}, which exceeds {state}", state.amount())
             }
             Self::NoQuorum { budget: Some(budget), reason } => {
-                write!(f, "nobody can say now what is left of {budget}: {reason}; try again")
+                write!(f, "cannot check the balance of {budget}: {reason}; try again")
             }
             Self::NoQuorum { budget: None, reason } => {
-                write!(f, "budgets can't be asked now: {reason}; try again")
+                write!(f, "cannot check budgets: {reason}; try again")
             }
             Self::NoPrice { budget, model, backend } => write!(
                 f,
-                "{budget} counts money, and no price is known for the model `{model}` at backend {backend}"
+                "{budget} limits cost, but no price is known for the model `{model}` at backend {backend}"
             ),
             Self::Uncountable { budget } => {
-                write!(f, "{budget} can't be charged for this request; this node's log says why")
+                write!(f, "the cost expression of {budget} failed for this request; see the gateway's log")
             }
             Self::KeyTooLong { budget } => {
-                write!(f, "the values by which {budget} is divided are too long in this request")
+                write!(f, "this request's values for the `per` keys of {budget} are too long")
             }
             Self::Unread { budget } => {
-                write!(
-                    f,
-                    "{budget} has a mistake, and what it covers is not served without it; its status says which"
-                )
+                write!(f, "{budget} is invalid, so the requests it covers are refused; see its status")
             }
         }
     }
 }
 
-/// Whole seconds, at least one, after which it is over.
+/// Rounds up to whole seconds, with a minimum of 1.
 pub(crate) fn seconds(time: Duration) -> u64 {
     u64::try_from(time.as_millis().div_ceil(1_000)).unwrap_or(u64::MAX).max(1)
 }

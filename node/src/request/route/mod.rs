@@ -16,14 +16,14 @@ use super::refusal::Refusal;
 use crate::config::Active;
 use crate::telemetry::context::Trail;
 
-/// The rule whose backends a request will try, and for whom.
+/// The matched rule and the caller, from which the later steps choose a backend.
 pub(crate) struct Plan {
     pub(crate) config: Arc<Active>,
     pub(crate) rule: Arc<Rule>,
     pub(crate) caller: Caller,
     /// The billing options that the client requested, such as a service tier.
     pub(crate) terms: Terms,
-    /// Budgets and the ledger ignore redirects, and MCP messages other than tool calls.
+    /// Set for requests that budgets and the ledger ignore: redirects, and MCP messages other than tool calls.
     pub(crate) is_free: bool,
 }
 
@@ -80,7 +80,7 @@ pub(crate) fn find(config: &Active, accepted: &Accepted) -> Option<Matched> {
     decoded.as_deref().is_none_or(is_same).then(|| Matched::Http(found))
 }
 
-/// Makes the plan from the rule that the caller was authenticated for.
+/// Builds the plan from the rule that the caller was authenticated for.
 pub(crate) async fn plan(
     reading: Reading<'_>,
     mut caller: Caller,

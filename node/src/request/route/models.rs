@@ -1,4 +1,4 @@
-//! The models list, answered from configuration: what this host's routes serve by an exact name.
+//! Serves the model list from the configuration: the models that this host's routes match by exact name.
 
 use bytes::Bytes;
 use http::{HeaderValue, Response, header};
@@ -10,7 +10,7 @@ use crate::request::identify;
 use crate::request::refusal::Refusal;
 use crate::request::stream::ReplyBody;
 
-/// Lists the models, or describes `one`.
+/// Lists the models, or describes the one with `model_id`.
 pub(crate) async fn list(
     Reading { gateway, config, door }: Reading<'_>,
     incoming: Incoming,
@@ -26,7 +26,7 @@ pub(crate) async fn list(
         let all = [Some(&consumer.allowed), allowed.as_deref()];
         models.retain(|model| all.into_iter().flatten().all(|allowed| allowed.model(&model.id)));
     }
-    // Routes from files have no age of their own.
+    // Routes from files have no creation time.
     for model in models.iter_mut().filter(|model| model.created_at_s == 0) {
         model.created_at_s = config.written_at_s;
     }

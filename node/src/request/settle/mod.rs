@@ -1,4 +1,4 @@
-//! settle: the answer goes out, and when it is over, however it is over, the hold ends and the ledger knows.
+//! Settle: returns the response to the client, and settles the reservation when the response ends for any reason.
 
 use std::task::{Context, Poll};
 
@@ -20,21 +20,21 @@ use super::stream::{Flow, ReplyBody};
 use super::translate::hop;
 use crate::telemetry::context::{End, Trail};
 
-/// What the answer cost, in dollars.
+/// The cost of the request, in US dollars.
 const COST: HeaderName = HeaderName::from_static("x-tollgate-cost-usd");
-/// The budget that had no more for it.
+/// The budget that truncated the response.
 const ENDED_BY: HeaderName = HeaderName::from_static("x-tollgate-ended-by");
-/// Headers that come to an upstream's: of a budget or two, and of the connection.
+/// Capacity for the headers that are added to the upstream's: those of one or two budgets, and of the connection.
 const TOLD: usize = 8;
 
-/// What has to happen when an answer is over. Dropped, it happens too: a client that went away is charged for what
-/// passed.
+/// Settles a request when its response ends. It also settles on drop, so a client that disconnects is charged for the
+/// usage so far.
 pub(crate) struct Settling {
     admission: Option<Admission>,
     trail: Trail,
 }
 
-/// Hands the answer to the client; the settlement follows it.
+/// Builds the client's response to a model call. The request is settled when the body is complete.
 pub(crate) fn when_done(
     gateway: &Gateway,
     mut metered: Metered,
@@ -42,7 +42,7 @@ pub(crate) fn when_done(
     trail: &mut Trail,
 ) -> Response<ReplyBody> {
     let status = metered.reply.status;
-    // Not kept for the length of the answer: each value holds on to the buffer that it was read into.
+    // Drop the upstream's headers early: each value keeps the whole read buffer alive.
     let upstream = std::mem::take(&mut metered.reply.headers);
     let mut headers = answer_headers(&upstream, metered.reply.reading.mode());
     admission.tell(gateway, trail.dialect(), &mut headers);
@@ -69,7 +69,7 @@ pub(crate) fn when_done(
     response
 }
 
-/// The same for an HTTPRoute request or an MCP message, which counts as one request without tokens.
+/// Like `when_done`, for an HTTPRoute request or an MCP message, which counts as one request without tokens.
 pub(crate) fn unmetered(
     forwarded: Result<Response<Unmetered>, Refusal>,
     mut admission: Admission,
@@ -102,26 +102,26 @@ pub(crate) fn unmetered(
 }
 
 impl Drop for Settling {
-    /// A metered response is always finished before this.
+    /// A metered response is already settled at this point.
     fn drop(&mut self) {
         self.finish_unmetered();
     }
 }
 
 impl Settling {
-    /// Settles a request that has no tokens. Only the first call counts.
+    /// Settles a request that has no tokens. Later calls do nothing.
     pub(crate) fn finish_unmetered(&mut self) {
         if let Some(mut admission) = self.admission.take() {
             self.trail.cost_nano_usd = admission.settle(Counted::no_tokens(), &Seen::default());
         }
     }
 
-    /// The request's trail, for what the rest of the answer adds to it.
+    /// The request context, for recording the rest of the response.
     pub(crate) fn trail(&mut self) -> &mut Trail {
         &mut self.trail
     }
 
-    /// Whether more of the answer may be taken; pending while that is being asked.
+    /// Polls whether more of the response may be read. Returns `Pending` while reading must wait for an extension.
     pub(crate) fn poll_funds(&mut self, context: &mut Context<'_>, metered: &Metered) -> Poll<Funds> {
         let Some(admission) = &mut self.admission else { return Poll::Ready(Funds::Enough) };
         let funds = admission.poll_funds(context, metered.reply.reading.seen());
@@ -131,7 +131,7 @@ impl Settling {
         funds
     }
 
-    /// Books what passed and ends the hold. Only the first call counts.
+    /// Settles the reservation with the metered usage. Later calls do nothing.
     pub(crate) fn finish(&mut self, metered: &Metered) {
         let Some(mut admission) = self.admission.take() else { return };
         let seen = metered.reply.reading.seen();
@@ -156,7 +156,7 @@ impl Settling {
     }
 }
 
-/// `llmRequestCosts`, evaluated once, at the end of a successful answer.
+/// Evaluates `llmRequestCosts`, once, at the end of a successful response.
 fn costs(costs: &[Cost], metered: &Metered, trail: &Trail) -> Vec<(String, Result<u64, String>)> {
     if costs.is_empty() {
         return Vec::new();
@@ -173,7 +173,8 @@ fn costs(costs: &[Cost], metered: &Metered, trail: &Trail) -> Vec<(String, Resul
     costs.iter().map(|cost| (cost.metadata_key.clone(), cost.evaluate(&facts))).collect()
 }
 
-/// What is known of an answer that is whole before its client hears of it: what it cost, and who ended it.
+/// Adds the cost, and the budget that truncated the response, if any. Only a buffered response has these in time for
+/// its headers.
 fn told(trail: &Trail, headers: &mut HeaderMap) {
     let cost =
         trail.cost_nano_usd.map(|cost| HeaderValue::try_from(format_usd(cost).trim_end_matches(" USD")));

@@ -1,4 +1,4 @@
-//! Keep-alives, so that proxies and clients do not close a stream while its model thinks.
+//! Sends keep-alives, so that proxies and clients do not close an idle stream while the model is reasoning.
 
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
@@ -22,12 +22,12 @@ impl KeepAlive {
         Self { stream, silence: Patience::new(None, Some(INTERVAL), Instant::now()) }
     }
 
-    /// The client received something else.
+    /// Restarts the timer after data was sent to the client.
     pub(super) fn sent(&mut self, now: Instant) {
         self.silence.heard(now);
     }
 
-    /// Ready with the bytes to send when the stream has been silent for the interval.
+    /// Ready with the bytes to send when the stream has been idle for the interval.
     pub(super) fn poll(&mut self, context: &mut Context<'_>) -> Poll<Bytes> {
         ready!(self.silence.poll_over(context));
         self.sent(Instant::now());

@@ -1,5 +1,6 @@
-//! stream: chunks flow as they arrive, back-pressured end to end, never collected. A client that goes away drops this
-//! body, which drops the upstream's, which cancels the call; what passed is settled.
+//! Stream: forwards response chunks as they arrive, with end-to-end backpressure and without collecting the body.
+//!
+//! When a client disconnects, its body is dropped. That cancels the upstream request and settles the usage so far.
 
 mod gather;
 mod keep_alive;
@@ -30,19 +31,19 @@ use patience::Patience;
 use relay::Relay;
 use waiting::Waiting;
 
-/// What a client is sent.
+/// The body of a response to a client.
 pub(crate) enum ReplyBody {
-    /// All of it is known.
+    /// A body that is complete in memory.
     Known { pieces: VecDeque<Bytes>, left_bytes: u64 },
     /// Keep-alives, until a backend has output.
     Waiting(Box<Waiting>),
-    /// It is still coming.
+    /// A model response that is still arriving.
     Flow(Box<Flow>),
     /// The response to an HTTPRoute request or an MCP message.
     Relay(Box<Relay>),
 }
 
-/// An answer on its way through.
+/// Forwards a model response while metering it and enforcing its budgets and timeouts.
 pub(crate) struct Flow {
     ready: Gather,
     upstream: Answer,
@@ -57,33 +58,33 @@ pub(crate) struct Flow {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum State {
     Flowing,
-    /// All that there was has been read; `ready` may still hold some.
+    /// The upstream body is finished. `buffer` may still contain chunks.
     Ended,
-    /// The upstream broke off and the client's protocol has no way to say so. hyper throws away what it has not written
-    /// when a body fails: it gets the time to write first.
+    /// The response failed, and the client's protocol cannot report an error. hyper discards unwritten data when a body
+    /// fails, so this state gives it one turn to write.
     Breaking,
-    /// The connection is cut.
+    /// The next poll returns an error, which aborts the response.
     Broken,
 }
 
-/// Cuts the client's connection: a tidy end would pass for a whole answer.
+/// Aborts the client's response, because a normal end would make it look complete.
 #[derive(Debug, thiserror::Error)]
 #[error("the upstream response was interrupted")]
 pub(crate) struct BrokenOff;
 
 impl ReplyBody {
-    /// A body that is here already.
+    /// Creates a complete body from one chunk.
     pub(crate) fn whole(body: Bytes) -> Self {
         Self::pieces(vec![body])
     }
 
-    /// The same, in several pieces.
+    /// Creates a complete body from several chunks.
     pub(crate) fn pieces(pieces: Vec<Bytes>) -> Self {
         let left_bytes = pieces.iter().map(|piece| piece.len() as u64).sum();
         Self::Known { pieces: pieces.into(), left_bytes }
     }
 
-    /// A body that is still coming.
+    /// Creates a streaming body.
     pub(crate) fn flow(flow: Flow) -> Self {
         Self::Flow(Box::new(flow))
     }
@@ -149,7 +150,7 @@ impl Flow {
                 Poll::Pending if !self.ready.is_empty() => {
                     self.ready.silence();
                     if !self.ready.is_due() {
-                        // The upstream's connection gets its turn before this one comes again.
+                        // Yield, so that the upstream connection is polled before this body is polled again.
                         context.waker().wake_by_ref();
                         return Poll::Pending;
                     }
@@ -210,14 +211,16 @@ impl Flow {
         self.ready.close();
     }
 
-    /// As a comment: clients pass over it, and people who look at the stream learn which budget ended the answer.
+    /// Names the budget that truncated the response in an SSE comment. SDKs ignore it, but it is visible in the raw
+    /// stream.
     fn tell_why(&mut self) {
         if self.metered.reply.reading.client_stream().is_some_and(ClientStream::allows_comments) {
             self.scratch.push(Bytes::from(format!(": {}\n\n", self.settling.trail().said)));
         }
     }
 
-    /// No budget pays for more: the client is told that the answer is as long as it may be, and the upstream's is cancelled.
+    /// Ends the response because a budget is exhausted. A stream ends as if it had reached its max length, and any
+    /// other response is aborted. The upstream request is cancelled.
     fn land(&mut self) {
         self.state = match self.metered.reply.reading.mode() {
             Mode::Stream => {
@@ -234,7 +237,7 @@ impl Flow {
         self.settling.finish(&self.metered);
     }
 
-    /// The answer can't be completed: say so in the client's protocol where it can, cut the connection where not.
+    /// Ends a failed response with an error event if the client's protocol has one, and aborts it otherwise.
     fn break_off(&mut self, end: End, error: &ApiError) {
         self.state = match self.metered.reply.reading.mode() {
             Mode::Stream => {
@@ -253,7 +256,7 @@ impl Flow {
 
 impl Drop for Flow {
     fn drop(&mut self) {
-        // Still flowing: the client went away. Already settled: nothing happens.
+        // Settles the request if the client disconnected. Does nothing if it is already settled.
         self.settling.finish(&self.metered);
     }
 }
@@ -312,12 +315,12 @@ impl Body for ReplyBody {
 }
 
 fn upstream_cut(reason: &str) -> ApiError {
-    let message = format!("the backend's answer broke off: {reason}");
+    let message = format!("could not read the backend's response: {reason}");
     ApiError { status: StatusCode::BAD_GATEWAY, kind: ErrorKind::Upstream, message, code: None, param: None }
 }
 
 fn timed_out() -> ApiError {
-    let message = "the backend was silent for too long, or the whole answer took too long".to_owned();
+    let message = "the backend's response exceeded the idle timeout or the request timeout".to_owned();
     ApiError {
         status: StatusCode::GATEWAY_TIMEOUT,
         kind: ErrorKind::Timeout,

@@ -1,7 +1,7 @@
-//! Patience with an upstream that is answering: the rule's time for the whole exchange, and how long it may be silent.
+//! The timeouts of a response in progress: the rule's deadline for the whole exchange, and its idle timeout.
 //!
-//! A timer is set when there is first something to wait for, and moved only once it goes off too early: a chunk costs
-//! a look at the clock and no timer.
+//! The timer is created on the first wait and reset only when it fires too early. So a chunk costs one clock read and
+//! no timer update.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -10,32 +10,33 @@ use std::time::{Duration, Instant};
 
 use tokio::time::Sleep;
 
-/// When it ends, and what wakes us then.
+/// A deadline and an idle timeout that share one timer.
 pub(crate) struct Patience {
     deadline: Option<Instant>,
     idle: Option<Duration>,
     heard_at: Instant,
-    /// Allocated only for rules that limit time. Never later than the end of patience, which only moves on.
+    /// Allocated only if there is a timeout. It never fires after `expires_at`, which only moves forward.
     alarm: Option<Pin<Box<Sleep>>>,
 }
 
 impl Patience {
-    /// Begins at `now`; without a `deadline` or a bound on silence there is no end to it.
+    /// Starts at `now`. Without `deadline` and `idle`, it never expires.
     pub(in crate::request) fn new(deadline: Option<Instant>, idle: Option<Duration>, now: Instant) -> Self {
         Self { deadline, idle, heard_at: now, alarm: None }
     }
 
-    /// The upstream said something.
+    /// Restarts the idle timeout.
     pub(in crate::request) fn heard(&mut self, now: Instant) {
         self.heard_at = now;
     }
 
-    /// Whether it has ended. To be asked also of an upstream that always has more: only silence sets the alarm off.
+    /// Whether a timeout has expired. Check this after each chunk, because the timer is only polled while the upstream
+    /// is idle.
     pub(in crate::request) fn is_over(&self, now: Instant) -> bool {
         self.end().is_some_and(|end| end <= now)
     }
 
-    /// Ready when it has ended.
+    /// Ready when a timeout has expired.
     pub(in crate::request) fn poll_over(&mut self, context: &mut Context<'_>) -> Poll<()> {
         let Some(end) = self.end() else {
             return Poll::Pending;
@@ -62,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_earlier_of_two_ends() {
+    fn the_earlier_timeout_applies() {
         let start = Instant::now();
         let at = |ms| start + Duration::from_millis(ms);
         let idle = Duration::from_millis(100);
@@ -71,10 +72,10 @@ mod tests {
             // deadline       idle        heard  now   over   why
             (None,            None,        0, 9_999, false, "no limit"),
             (Some(at(500)),   None,        0,   499, false, "not yet"),
-            (Some(at(500)),   None,      500,   500, true,  "heard or not: the time for all of it is over"),
-            (None,            Some(idle), 50,   149, false, "not silent for long enough"),
-            (None,            Some(idle), 50,   150, true,  "too long a silence"),
-            (Some(at(500)),   Some(idle), 50,   150, true,  "silence comes first"),
+            (Some(at(500)),   None,      500,   500, true,  "activity does not extend the deadline"),
+            (None,            Some(idle), 50,   149, false, "not idle for long enough"),
+            (None,            Some(idle), 50,   150, true,  "idle for too long"),
+            (Some(at(500)),   Some(idle), 50,   150, true,  "the idle timeout comes first"),
             (Some(at(500)),   Some(idle), 450,  500, true,  "the deadline comes first"),
         ];
         for (deadline, idle, heard, now, over, why) in cases {
@@ -84,13 +85,13 @@ mod tests {
         }
     }
 
-    /// An alarm that was set before the last word must not end what has begun again.
+    /// A timer that was set before the latest activity must not cause a timeout.
     #[tokio::test]
-    async fn an_early_alarm_is_set_again() {
+    async fn an_early_timer_is_reset() {
         let idle = Duration::from_millis(30);
         let mut patience = Patience::new(None, Some(idle), Instant::now());
         let over = std::future::poll_fn(|context| {
-            Poll::Ready(patience.poll_over(context).is_ready()) // Sets the alarm.
+            Poll::Ready(patience.poll_over(context).is_ready()) // Starts the timer.
         });
         assert!(!over.await);
         let last_word = Instant::now() + Duration::from_millis(60);

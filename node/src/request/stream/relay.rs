@@ -27,13 +27,13 @@ pub(crate) enum Unmetered {
     Tunnel(Box<Tunnel>),
 }
 
-/// Where relayed frames come from.
+/// The source of relayed frames.
 pub(crate) enum Source {
     Http(Box<Passing>),
     Mcp(Box<mcp::Flow>),
 }
 
-/// The body of an HTTPRoute's upstream.
+/// The response body from an HTTPRoute's upstream.
 pub(crate) struct Passing {
     pub(crate) upstream: PermitBody,
     pub(crate) patience: Patience,

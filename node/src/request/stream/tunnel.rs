@@ -25,7 +25,7 @@ pub(crate) struct Tunnel {
 }
 
 impl Upgrade {
-    /// Takes the upgrade out of a request, if it asks for one.
+    /// Takes the upgrade out of a request, if it has one.
     pub(crate) fn asked(head: &mut Parts) -> Option<Self> {
         let protocol = head.headers.get(header::UPGRADE)?.clone();
         let client = head.extensions.remove::<OnUpgrade>()?;

@@ -1,7 +1,7 @@
 //! A streamed response that starts before any backend has produced output.
 //!
-//! Keep-alives need response headers, and failover has to go on after those are sent. So a slow request's forwarding moves
-//! into the response body, and a final failure becomes an error event instead of a status.
+//! Keep-alives can only follow the response headers, but failover must continue after those are sent. So the forwarding
+//! of a slow request moves into the response body, and a final failure becomes an error event instead of a status.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -26,8 +26,8 @@ use crate::request::route::{Plan, Routed};
 use crate::request::{meter, settle};
 use crate::telemetry::context::Trail;
 
-/// How long the client's headers wait for a backend that has sent nothing: as long as possible, so that errors keep their
-/// status, but less than an idle timeout of 30 s.
+/// How long the response headers are delayed for a backend that has sent nothing. A long delay lets errors keep their
+/// HTTP status, but it must stay below the common idle timeout of 30 s.
 const MAX_HEADER_DELAY: Duration = Duration::from_secs(25);
 
 type Forwarding = Pin<Box<dyn Future<Output = (Result<Response<ReplyBody>, Refusal>, Trail)> + Send>>;
@@ -45,18 +45,18 @@ pub(crate) struct Waiting {
     forwarding: Forwarding,
     stream: ClientStream,
     keep_alive: KeepAlive,
-    /// A keep-alive that is due already.
+    /// A keep-alive to send immediately.
     first: Option<Bytes>,
 }
 
-/// Forwards a streamed request. Returns with its first output, or earlier if that takes long.
+/// Forwards a streamed request. Returns at the first output, or earlier if the backend is slow.
 pub(in crate::request) async fn forward(
     gateway: Arc<Gateway>,
     Admitted { plan, accepted, endpoint, mut admission }: Admitted,
     trail: &mut Trail,
 ) -> Result<Response<ReplyBody>, Refusal> {
     let stream = ClientStream::new(endpoint, &accepted.peek);
-    // An explicit timeout has to end in status 504.
+    // An explicitly configured timeout must result in status 504, so the headers cannot be sent early.
     let has_default_timeouts = plan.rule.trying.headers_timeout.is_some();
     let early_headers = Arc::new(SetOnce::new());
     let mut forwarding: Forwarding = Box::pin({
@@ -97,7 +97,7 @@ impl Waiting {
         self.forwarding.as_mut().poll(context).map(|(response, mut trail)| {
             let error = match response {
                 Ok(response) if self.is_stream(response.headers()) => return response.into_body(),
-                Ok(_) => upstream_cut("it is not a stream"),
+                Ok(_) => upstream_cut("it does not have the content type of a stream"),
                 Err(refusal) => {
                     trail.status = StatusCode::OK;
                     refusal.record(&mut trail);
@@ -118,7 +118,7 @@ impl Waiting {
     }
 }
 
-/// Keeps the backend's own message and code.
+/// Converts a refusal to an error event, keeping the backend's own message and code.
 fn error_of(refusal: Refusal) -> ApiError {
     let Refusal::Upstream { status, body, .. } = &refusal else { return refusal.into_error() };
     ApiError { status: *status, kind: ErrorKind::of_status(*status), ..ApiError::of_event(body) }

@@ -1,5 +1,5 @@
-//! Which headers go no further than one hop, in either direction (RFC 9110, section 7.6.1): those that the standard
-//! names, and those that a message names itself, in its `Connection` header.
+//! Filters headers that must not be forwarded. Hop-by-hop headers (RFC 9110, section 7.6.1) are the standard ones plus
+//! those listed in a message's `Connection` header.
 
 use http::{HeaderMap, HeaderName, HeaderValue, header};
 
@@ -14,10 +14,10 @@ const OF_ONE_HOP: [HeaderName; 9] = [
     header::PROXY_AUTHENTICATE,
     header::PROXY_AUTHORIZATION,
     HeaderName::from_static("keep-alive"),
-    HeaderName::from_static("proxy-connection"), // In no standard, and still sent by clients that think we are a proxy.
+    HeaderName::from_static("proxy-connection"), // Non-standard, but some clients send it to proxies.
 ];
 
-/// The provider's relation with us, which is not the client's.
+/// Response headers that concern the gateway's account or connection with the provider, not the client.
 const KEPT_BACK: [HeaderName; 9] = [
     header::SET_COOKIE,
     header::SERVER,
@@ -27,10 +27,10 @@ const KEPT_BACK: [HeaderName; 9] = [
     HeaderName::from_static("openai-project"),
     HeaderName::from_static("anthropic-organization-id"),
     HeaderName::from_static("anthropic-workspace-id"),
-    SHOULD_RETRY, // It would make a client retry against us what the provider meant for itself.
+    SHOULD_RETRY, // The provider's retry advice does not apply to the gateway.
 ];
 
-/// The headers of a message that are not for its next hop alone.
+/// Returns all headers except the hop-by-hop ones.
 pub(crate) fn end_to_end(headers: &HeaderMap) -> impl Iterator<Item = (&HeaderName, &HeaderValue)> {
     let names_some = headers.contains_key(header::CONNECTION);
     let ends_here =
@@ -38,12 +38,13 @@ pub(crate) fn end_to_end(headers: &HeaderMap) -> impl Iterator<Item = (&HeaderNa
     headers.iter().filter(move |(name, _)| !ends_here(name))
 }
 
-/// Those headers of an upstream's answer that its client gets to see.
+/// Returns the upstream's response headers that the client may see.
 pub(crate) fn told_to_clients(upstream: &HeaderMap) -> impl Iterator<Item = (&HeaderName, &HeaderValue)> {
     end_to_end(upstream).filter(|(name, _)| !KEPT_BACK.contains(name))
 }
 
-/// What a client may learn from an upstream's error headers: when to come back, and the provider's own limits.
+/// Returns the headers of an upstream error that the client may see, such as `Retry-After` and the provider's rate
+/// limits.
 pub(crate) fn told_with_errors(headers: &HeaderMap) -> HeaderMap {
     let mut kept = HeaderMap::new();
     for (name, value) in told_to_clients(headers) {

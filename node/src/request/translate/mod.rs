@@ -1,5 +1,5 @@
-//! translate: what exactly goes to this candidate? Body in its dialect, path, headers, and the credential that only it
-//! may see. Done anew for each attempt, since each backend may speak another dialect.
+//! Translate: builds the upstream request for one candidate: the body in its dialect, the path, the headers and its
+//! credential. This runs for each attempt, because backends may use different dialects.
 
 pub(super) mod hop;
 
@@ -16,21 +16,21 @@ use tollgate_upstream::credentials::{self, NoCredential};
 use super::accept::{Accepted, MODEL_HEADER};
 use super::refusal::Refusal;
 
-/// One attempt, ready to be sent.
+/// The upstream request of one attempt.
 pub(crate) struct Prepared {
     pub(crate) path: String,
     pub(crate) headers: HeaderMap,
     pub(crate) body: Segments,
     pub(crate) replies: Replies,
-    /// The client's own keys, to sign with in place of the backend's.
+    /// The client's own AWS keys, which sign the request instead of the backend's.
     pub(crate) own_keys: Option<AwsKeys>,
-    /// The upstream may not have the path, and be asked in another way: see [`Has`].
+    /// Whether to retry with chat completions if the upstream does not have this path. See `ApiSupport`.
     pub(crate) may_lack: bool,
-    /// What it may refuse, and is asked without then.
+    /// Fields that the gateway added to the body. If the upstream rejects one, the request is retried without it.
     pub(crate) added: Additions,
 }
 
-/// What goes to one address.
+/// The request for one endpoint of a backend.
 pub(crate) struct Outgoing<'a> {
     pub(crate) path: &'a str,
     pub(crate) headers: HeaderMap,
@@ -39,7 +39,7 @@ pub(crate) struct Outgoing<'a> {
 }
 
 impl Prepared {
-    /// For the next address. It is copied only if others may get it after that.
+    /// Returns the request for the next endpoint. It is cloned only if `remaining` endpoints may need it afterwards.
     pub(crate) fn outgoing(&mut self, left: usize) -> Outgoing<'_> {
         let (headers, body) = if left > 0 {
             (self.headers.clone(), self.body.clone())
@@ -50,25 +50,25 @@ impl Prepared {
     }
 }
 
-/// Set anew for the upstream, or met already.
+/// Headers that the gateway sets again for the upstream, or has already handled.
 const NOT_FORWARDED: [HeaderName; 5] =
     [header::HOST, header::CONTENT_LENGTH, header::CONTENT_TYPE, header::EXPECT, header::ACCEPT_ENCODING];
 
-/// New abilities that a client asks Anthropic for; other clouds refuse those that they do not know.
+/// Lists the Anthropic beta features that a client requests. Other cloud providers reject flags that they do not know.
 const BETAS: &str = "anthropic-beta";
 
-/// What is known of an attempt's upstream and its reservation.
+/// Options for one attempt, from its reservation and from what is known about the upstream.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Manner {
-    /// What the reservation covers.
+    /// The output tokens that the reservation covers.
     pub(crate) output_cap: Option<u64>,
-    /// The answer has to come in pieces, whatever the client wants.
+    /// Whether to request a stream from the upstream even if the client did not.
     pub(crate) gathers: bool,
     pub(crate) has: Has,
     pub(crate) refuses: Additions,
 }
 
-/// What `candidate` is, as far as it matters to what it is sent.
+/// Collects the properties of `candidate` that affect translation.
 pub(crate) fn target<'a>(candidate: &'a Candidate, model: &'a str, manner: Manner) -> Target<'a> {
     let backend = &candidate.backend;
     let google = backend.google.as_ref();
@@ -113,7 +113,7 @@ pub(crate) fn prepare(
         .map_err(Refusal::Untranslatable)?;
 
     let mut headers = forwarded(&client, rule, candidate, upstream.translated.then(|| endpoint.dialect()));
-    // What is compressed would have to be decompressed to be metered.
+    // A compressed response would have to be decompressed for metering.
     headers.insert(header::ACCEPT_ENCODING, HeaderValue::from_static("identity"));
     for (name, value) in &upstream.headers {
         headers.insert(name.clone(), value.clone());
@@ -139,8 +139,8 @@ pub(crate) fn prepare(
     Ok(Prepared { path, headers, body, replies, own_keys, may_lack, added })
 }
 
-/// The client's headers without those that end here: per hop, credentials, control headers, and those of a dialect that
-/// the upstream does not speak.
+/// Returns the client's headers without hop-by-hop headers, credentials, control headers, and headers of a dialect that
+/// the upstream does not use.
 fn forwarded(
     client: &HeaderMap,
     rule: &Rule,
@@ -162,7 +162,7 @@ fn forwarded(
     headers
 }
 
-/// The client's headers, with those flags of betas that the backend takes.
+/// Returns the client's headers with only the beta flags that the backend accepts.
 fn betas<'a>(client: &'a HeaderMap, filters: &[BetaFilter]) -> Cow<'a, HeaderMap> {
     if filters.is_empty() || !client.contains_key(BETAS) {
         return Cow::Borrowed(client);
@@ -189,16 +189,16 @@ mod tests {
     type Flags = &'static [&'static str];
 
     #[test]
-    fn a_backend_gets_the_betas_that_all_its_filters_let_pass() {
+    fn a_backend_gets_the_betas_that_all_its_filters_allow() {
         let flags = |flags: &[&str]| flags.iter().map(|flag| (*flag).to_owned()).collect();
         let only = |names: &[&str]| BetaFilter::Only(flags(names));
         let without = |names: &[&str]| BetaFilter::Without(flags(names));
         #[rustfmt::skip]
         let rows: [(Flags, &[BetaFilter], Flags, &str); 6] = [
-            (&["a, b", "c"], &[],                                 &["a, b", "c"], "as they came"),
-            (&["a, b", "c"], &[without(&["b"])],                  &["a,c"],       "one is refused there"),
-            (&["a, b", "c"], &[only(&["b", "d"])],                &["b"],         "only what is known there"),
-            (&["a, b", "c"], &[only(&["b", "c"]), without(&["c"])], &["b"],       "both have to agree"),
+            (&["a, b", "c"], &[],                                 &["a, b", "c"], "unchanged without filters"),
+            (&["a, b", "c"], &[without(&["b"])],                  &["a,c"],       "a denylist"),
+            (&["a, b", "c"], &[only(&["b", "d"])],                &["b"],         "an allowlist"),
+            (&["a, b", "c"], &[only(&["b", "c"]), without(&["c"])], &["b"],       "both filters apply"),
             (&["a"],         &[without(&["a"])],                  &[],            "no empty header"),
             (&[],            &[without(&["a"])],                  &[],            "none was sent"),
         ];
