@@ -1,21 +1,21 @@
-//! The authenticated identity of a request, as budgets, logs and the ledger name it.
+//! The authenticated identity of a request, as used by budgets, logs and the ledger.
 
 use std::sync::Arc;
 
-/// Under which the ledger books callers who proved nothing.
+/// The consumer name under which the ledger records unauthenticated requests.
 pub(crate) const ANONYMOUS: &str = "anonymous";
 
-/// Who calls, as far as this node could verify it.
+/// The client that sent a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Consumer {
-    /// Nobody was asked to prove anything: no consumer is configured.
+    /// Authentication was not required, because no consumer is configured.
     Anonymous,
-    /// Proven by a key or a token.
+    /// Authenticated by an API key or a token.
     Known(Arc<tollgate_crds::Consumer>),
 }
 
 impl Consumer {
-    /// The name under which the ledger books.
+    /// The name under which the ledger records usage.
     pub(crate) fn name(&self) -> &str {
         match self {
             Self::Anonymous => ANONYMOUS,
@@ -23,7 +23,7 @@ impl Consumer {
         }
     }
 
-    /// What budgets look at.
+    /// The consumer's configuration, which budgets match against. `None` if the client is anonymous.
     pub(crate) fn known(&self) -> Option<&Arc<tollgate_crds::Consumer>> {
         match self {
             Self::Anonymous => None,
@@ -32,7 +32,8 @@ impl Consumer {
     }
 }
 
-/// The name of a key within its consumer. Clients of a policy have no other name than that of their key, so theirs is none.
+/// Returns an API key's name without its `<consumer>/` prefix. Returns `None` for a client that a policy defines,
+/// because its key name is the consumer name.
 pub(crate) fn key_name<'k>(consumer: &str, key: Option<&'k str>) -> Option<&'k str> {
     key?.strip_prefix(consumer)?.strip_prefix('/')
 }

@@ -1,6 +1,7 @@
-//! One structured line a request, as JSON. Lines are put together on the request's own thread, in a buffer that few
-//! share, and written out by one thread of its own: a slow disk or terminal never holds up a request. A full buffer
-//! drops lines and counts them.
+//! The access log: one JSON line per request.
+//!
+//! Workers format lines into sharded buffers, and a dedicated thread writes them out, so a slow disk or terminal never
+//! blocks a request. When a buffer is full, lines are dropped and counted.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
@@ -16,14 +17,13 @@ use super::context::Trail;
 use super::line;
 
 const SHARDS: usize = 8;
-/// Written out this often; a line is never older than this.
 const FLUSH_EVERY: Duration = Duration::from_millis(50);
-/// Whoever reads the log may be stuck; a stop does not wait for it any longer than this.
+/// The max wait for the final flush at shutdown, in case the log's reader is stuck.
 const LAST_FLUSH: Duration = Duration::from_secs(1);
-/// Buffered bytes a shard; about 8,000 lines.
+/// The max buffered bytes per shard, about 8,000 lines.
 const SHARD_LIMIT: usize = 4 * 1024 * 1024;
 
-/// Where lines go.
+/// The destination of the access log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Sink {
     Off,
@@ -31,14 +31,14 @@ pub(crate) enum Sink {
     File(PathBuf),
 }
 
-/// The access log.
+/// A handle to the access log.
 pub(crate) struct AccessLog {
     running: Option<Running>,
 }
 
 struct Running {
     shared: Arc<Shared>,
-    /// Asks the writer to write out what there is, and to say so.
+    /// Requests a flush. The writer confirms it on the enclosed channel.
     flush: SyncSender<SyncSender<()>>,
 }
 
@@ -53,7 +53,7 @@ enum Out {
 }
 
 impl AccessLog {
-    /// Opens the sink and starts its writer, which ends with the log.
+    /// Opens the sink and starts the writer thread, which exits when the log is dropped.
     pub(crate) fn open(sink: &Sink, dropped: Counter) -> io::Result<Self> {
         let mut out = match sink {
             Sink::Off => return Ok(Self { running: None }),
@@ -65,11 +65,11 @@ impl AccessLog {
         let lines = Arc::clone(&shared);
         std::thread::Builder::new().name("access-log".to_owned()).spawn(move || {
             loop {
-                let asked = asked.recv_timeout(FLUSH_EVERY);
+                let request = asked.recv_timeout(FLUSH_EVERY);
                 lines.write_out(&mut out);
-                match asked {
+                match request {
                     Ok(written) => {
-                        let _nobody_waits_any_more = written.try_send(());
+                        let _caller_may_have_timed_out = written.try_send(());
                     }
                     Err(RecvTimeoutError::Timeout) => {}
                     Err(RecvTimeoutError::Disconnected) => return,
@@ -79,17 +79,17 @@ impl AccessLog {
         Ok(Self { running: Some(Running { shared, flush }) })
     }
 
-    /// Writes out what is buffered, if somebody takes it.
+    /// Writes out the buffered lines, and waits up to `FLUSH_TIMEOUT` for that to finish.
     pub(crate) fn flush(&self) {
         let Some(Running { flush, .. }) = &self.running else { return };
         let (written, is_written) = mpsc::sync_channel(1);
         let asked = flush.try_send(written).is_ok();
         if !asked || is_written.recv_timeout(LAST_FLUSH).is_err() {
-            tracing::warn!("nobody takes the access log; its last lines are lost");
+            tracing::warn!("cannot flush the access log; its last lines are lost");
         }
     }
 
-    /// Adds the line of one request.
+    /// Buffers the log line for a finished request.
     pub(crate) fn record(&self, trail: &Trail) {
         let Some(Running { shared, .. }) = &self.running else { return };
         let mine = &shared.shards[workers::index() % SHARDS];
@@ -119,11 +119,11 @@ impl Shared {
     }
 }
 
-/// A line for which there is no room.
+/// The line does not fit in the buffer.
 #[derive(Debug, PartialEq, Eq)]
 struct Full;
 
-/// Adds a line, all of it or nothing.
+/// Appends a complete line, or nothing if the buffer would exceed `limit`.
 fn append(buffer: &mut Vec<u8>, limit: usize, write: impl FnOnce(&mut Vec<u8>)) -> Result<(), Full> {
     let before = buffer.len();
     write(buffer);

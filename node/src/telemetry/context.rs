@@ -1,6 +1,7 @@
-//! The trail of one request: what each step found out, kept until the request is over. Dropping it writes the
-//! access-log line and the metrics, so that every request has exactly one of each, whether it was answered, refused,
-//! or left by its client.
+//! The request context, in which each pipeline step records what it learns about a request.
+//!
+//! Dropping the context writes the access log line and the metrics. Every request is therefore recorded exactly once,
+//! whether it was served, refused or abandoned by its client.
 
 use std::fmt::Write as _;
 use std::net::SocketAddr;
@@ -20,33 +21,33 @@ use super::tools::Said;
 use super::{SpanIds, Telemetry};
 use crate::identity::consumer::Consumer;
 
-/// On every answer, whatever the dialect.
+/// Set on every response, in all dialects.
 const OUR_REQUEST_ID: HeaderName = HeaderName::from_static("x-tollgate-request-id");
-/// Where the SDKs look for it.
+/// The request ID headers that the OpenAI and Anthropic SDKs read.
 const OPENAI_REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 const ANTHROPIC_REQUEST_ID: HeaderName = HeaderName::from_static("request-id");
 
-/// How an answer ended.
+/// How a request ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum End {
-    /// The client left before it was over, or before it began.
+    /// The client disconnected before the response was complete.
     ClientGone,
-    /// All of it went out.
+    /// The complete response was sent.
     Whole,
-    /// The upstream broke off.
+    /// The upstream closed the stream early.
     UpstreamCut,
-    /// The upstream sent what makes no sense.
+    /// The upstream sent malformed data.
     UpstreamBroken,
-    /// A time limit of the rule passed.
+    /// A timeout of the route rule expired.
     TimedOut,
-    /// What a budget pays for was used up; the client was told that the answer is as long as it may be.
+    /// A budget ran out, and the client was told that the response reached its length limit.
     Landed,
-    /// We, or the upstream, said no.
+    /// The gateway or the upstream refused the request, for the given reason.
     Refused(&'static str),
 }
 
 impl End {
-    /// For the log.
+    /// The value used in logs, metrics and traces.
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::ClientGone => "client_gone",
@@ -60,16 +61,16 @@ impl End {
     }
 }
 
-/// A budget that had too little for an answer.
+/// The budget that could not pay for a complete response.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Scarce {
-    /// None: several had little, and none has said no.
+    /// The budget's name. `None` if several budgets were low and none of them refused.
     pub(crate) budget: Option<String>,
-    /// None: never, by itself.
+    /// The time until the budget refills. `None` if it does not refill automatically.
     pub(crate) more_in: Option<Duration>,
 }
 
-/// A backend that failed, or that a budget did not pay for.
+/// A candidate backend that failed, or that a budget could not pay for.
 pub(crate) struct Setback {
     pub(crate) at: Instant,
     pub(crate) candidate: usize,
@@ -78,7 +79,7 @@ pub(crate) struct Setback {
     pub(crate) budget: Option<String>,
 }
 
-/// See the module's text. Fields are written by the steps that know them.
+/// The telemetry data of one request. Each pipeline step sets the fields that it knows.
 pub(crate) struct Trail {
     telemetry: Option<Arc<Telemetry>>,
     dialect: Dialect,
@@ -98,33 +99,33 @@ pub(crate) struct Trail {
     pub(crate) candidate: usize,
     pub(crate) attempts: u32,
     pub(crate) setbacks: Vec<Setback>,
-    /// Its span, if it is traced.
+    /// The span IDs, if the request is traced.
     pub(crate) span: Option<Box<SpanIds>>,
-    /// How long its budgets took to hold what it may cost, if it was admitted.
+    /// How long the reservation took, if the request was admitted.
     pub(crate) admission: Option<Duration>,
     pub(crate) upstream_request_id: Option<Box<str>>,
-    /// How often the client's SDK tried before (`x-stainless-retry-count`).
+    /// The retry count that the client's SDK reports in `x-stainless-retry-count`.
     pub(crate) client_retry: Option<Box<str>>,
     pub(crate) streamed: bool,
     pub(crate) status: StatusCode,
     pub(crate) end: End,
-    /// What the client was told, if it was refused by this node.
+    /// The message that the client received, if this node refused the request or truncated the response.
     pub(crate) said: String,
     pub(crate) request_bytes: usize,
     pub(crate) reply_bytes: u64,
     pub(crate) usage: Option<(Usage, Certainty)>,
     pub(crate) pace: Pace,
-    /// In money, where a price is known.
+    /// The cost, if the model has a price.
     pub(crate) cost_nano_usd: Option<Amount>,
-    /// The budget that refused the request, or that had no more for its answer.
+    /// The budget that refused the request or truncated its response.
     pub(crate) budget: Option<String>,
     pub(crate) costs: Vec<(String, Result<u64, String>)>,
-    /// What servers of tools were told.
+    /// Set if the request is an MCP message.
     pub(crate) tools: Option<Box<Said>>,
 }
 
 impl Trail {
-    /// Begins when the request's head is here.
+    /// Creates the context when the request headers have arrived.
     pub(crate) fn begin<B>(
         telemetry: &Arc<Telemetry>,
         head: &Request<B>,
@@ -140,34 +141,34 @@ impl Trail {
         trail
     }
 
-    /// The trail moves to where the answer is finished; what stays behind writes nothing.
+    /// Moves the context out, so that the response body can own it. The placeholder that remains records nothing.
     pub(crate) fn take(&mut self) -> Self {
         let mut left = Self::blank(self.dialect, self.peer);
         left.request_id.clone_from(&self.request_id);
         std::mem::replace(self, left)
     }
 
-    /// The id under which this request is found in logs.
+    /// The ID that identifies this request in logs.
     pub(crate) fn request_id(&self) -> &str {
         &self.request_id
     }
 
-    /// What the client speaks.
+    /// The client's API dialect.
     pub(crate) const fn dialect(&self) -> Dialect {
         self.dialect
     }
 
-    /// The model that the upstream was asked for.
+    /// The model name that was sent to the backend.
     pub(crate) fn request_model(&self) -> &str {
         self.request_model.as_deref().unwrap_or(&self.original_model)
     }
 
-    /// A rule was found.
+    /// Records the rule that matched the request.
     pub(crate) fn routed(&mut self, rule: &Arc<Rule>) {
         self.rule = Some(Arc::clone(rule));
     }
 
-    /// An attempt begins.
+    /// Records the start of an attempt at `candidate`.
     pub(crate) fn attempt(&mut self, rule: &Rule, candidate: usize, requested: &str) {
         self.candidate = candidate;
         self.attempts += 1;
@@ -185,37 +186,37 @@ impl Trail {
         Some(&self.rule.as_ref()?.candidates.get(candidate)?.backend)
     }
 
-    /// The answer was ended, or had to be shorter, since a budget had no more for it.
+    /// Records that the response was truncated because a budget could not pay for more output.
     pub(crate) fn landed(&mut self, Scarce { budget, more_in }: Scarce) {
         self.end = End::Landed;
         let who = budget.as_deref().unwrap_or("a budget");
-        self.said = format!("the answer ends here: {who} has no more for it");
+        self.said = format!("response truncated: {who} cannot pay for more output");
         if let Some(more_in) = more_in {
-            let _to_a_string_always_succeeds = write!(self.said, "; more comes in {}", in_words(more_in));
+            let _infallible = write!(self.said, "; more is available in {}", in_words(more_in));
         }
         self.budget = budget;
     }
 
-    /// The cost is known.
+    /// Records the token usage and the output timing.
     pub(crate) fn metered(&mut self, usage: Usage, certainty: Certainty, pace: Pace) {
         self.usage = Some((usage, certainty));
         self.pace = pace;
     }
 
-    /// Puts the request's id on the answer, under our name and under the dialect's.
+    /// Records the response's status and size, and sets the request ID in Tollgate's header and in the dialect's.
     pub(crate) fn label<B: Body>(mut self, mut response: Response<B>) -> Response<B> {
         self.status = response.status();
         self.reply_bytes = response.body().size_hint().exact().unwrap_or(0);
         if self.end == End::ClientGone {
-            self.end = End::Whole; // An answer made here is on its way.
+            self.end = End::Whole; // The gateway generated this response itself.
         }
-        let id = HeaderValue::from_str(&self.request_id).expect("hexadecimal digits fit a header");
+        let id = HeaderValue::from_str(&self.request_id).expect("a request ID is a valid header value");
         let headers = response.headers_mut();
         headers.insert(OUR_REQUEST_ID, id.clone());
         let of_dialect = match self.dialect {
             Dialect::OpenAi => Some(OPENAI_REQUEST_ID),
             Dialect::Anthropic => Some(ANTHROPIC_REQUEST_ID),
-            // Google's and Cohere's clients look for none.
+            // The Gemini and Cohere SDKs read no request ID header.
             Dialect::Gemini | Dialect::Cohere => None,
         };
         if let Some(name) = of_dialect {
@@ -263,12 +264,12 @@ impl Trail {
     }
 }
 
-/// The id that an upstream gave to a request, as the head of its answer says.
+/// Returns the upstream's request ID from its response headers.
 pub(crate) fn upstream_id(headers: &HeaderMap) -> Option<Box<str>> {
     text(headers.get(OPENAI_REQUEST_ID).or_else(|| headers.get(ANTHROPIC_REQUEST_ID)))
 }
 
-/// What logs show for a request whose client left before its answer (nginx's number; HTTP has none).
+/// The status that is logged if the client disconnects before the response. HTTP defines none, so nginx's is used.
 const CLIENT_GONE: StatusCode = match StatusCode::from_u16(499) {
     Ok(status) => status,
     Err(_) => StatusCode::BAD_REQUEST,
@@ -282,7 +283,7 @@ impl Drop for Trail {
     }
 }
 
-/// A copy: a header's own value would keep the whole buffer that it was read into.
+/// Copies a header value, because a `HeaderValue` would keep its entire read buffer alive.
 fn text(value: Option<&HeaderValue>) -> Option<Box<str>> {
     value?.to_str().ok().map(Box::from)
 }

@@ -1,28 +1,29 @@
-//! What is told of following an API server. A server that hangs says nothing: the age of the last sign of life tells.
+//! Metrics of the Kubernetes controller. A hung API server causes no errors, so the age of its last event is the signal
+//! to watch.
 
 use std::collections::BTreeMap;
 
 use metrics::{Counter, Gauge};
 
-/// All instruments; they stand still on nodes that do not lead.
+/// The controller's metrics. They change only on the leader.
 pub(crate) struct OfKubernetes {
     pub(crate) kinds: BTreeMap<&'static str, OfKind>,
-    /// 1 while this node follows.
+    /// 1 while this node watches the API server.
     pub(crate) watching: Gauge,
-    /// Changes that came into the store, in batches.
+    /// Batches of changes that were written to the cluster store.
     pub(crate) proposed: Counter,
     pub(crate) not_proposed: Counter,
     pub(crate) status_written: Counter,
     pub(crate) status_not_written: Counter,
 }
 
-/// The instruments of one kind.
+/// The metrics of one resource kind.
 pub(crate) struct OfKind {
-    /// Seconds since the API server sent anything for the kind: an event, a bookmark, the head of an answer.
+    /// Seconds since the API server last sent an event, a bookmark or response headers for this kind.
     pub(crate) event_age_s: Gauge,
-    /// Whole lists that were begun.
+    /// Full list requests that were started.
     pub(crate) lists: Counter,
-    /// Watches that the API server did not remember the beginning of.
+    /// Watches whose resource version had expired.
     pub(crate) expired: Counter,
     pub(crate) errors: Counter,
 }

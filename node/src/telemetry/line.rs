@@ -1,5 +1,5 @@
-//! A trail as one line of JSON. Written field by field into the log's buffer: names are ours and need no escaping, and
-//! nothing is built on the way.
+//! Formats a request context as one JSON line. Fields are written directly into the log buffer, without intermediate
+//! values. Fixed field names need no escaping.
 
 use std::fmt::Display;
 use std::io::Write as _;
@@ -12,7 +12,7 @@ use tollgate_runtime::clock;
 use super::context::Trail;
 use crate::identity::consumer::Consumer;
 
-/// Adds the line of `trail`. Fields without a value are left out.
+/// Appends the log line for `context`. Fields without a value are omitted.
 pub(super) fn write(buffer: &mut Vec<u8>, trail: &Trail) {
     let mut line = Line { buffer };
     line.buffer.extend_from_slice(b"{\"time_ms\":");
@@ -59,7 +59,7 @@ fn routing(line: &mut Line<'_>, trail: &Trail) {
     }
     line.optional("response_model", trail.response_model.as_deref());
     let Some(rule) = &trail.rule else { return };
-    // Names of resources are DNS names: nothing in them needs escaping.
+    // Resource names are DNS names, which need no escaping.
     line.shown("gateway", &rule.gateway);
     line.shown("route", &rule.route);
     line.optional("rule", rule.name.as_deref());
@@ -100,13 +100,13 @@ impl Line<'_> {
         }
     }
 
-    /// What `Display` shows, as a string; only for what shows nothing that JSON would have to escape.
+    /// Writes a `Display` value as a JSON string. The value must not contain characters that need escaping.
     fn shown(&mut self, name: &'static str, value: &impl Display) {
         self.name(name);
         write!(self.buffer, "\"{value}\"").expect("writing to memory cannot fail");
     }
 
-    /// A field whose name an operator chose.
+    /// Writes a field whose name comes from the configuration and must be escaped.
     fn chosen(&mut self, kind: &'static str, name: &str, value: &impl Serialize) {
         self.buffer.push(b',');
         self.value(&format_args!("{kind}{name}"));
@@ -122,6 +122,6 @@ impl Line<'_> {
 
     fn value(&mut self, value: &(impl Serialize + ?Sized)) {
         serde_json::to_writer(&mut *self.buffer, value)
-            .expect("plain values always serialise, and memory takes them");
+            .expect("serializing to memory cannot fail");
     }
 }

@@ -1,10 +1,10 @@
-//! Prometheus metrics: OpenTelemetry's GenAI names, with the labels and buckets of Envoy AI Gateway, so that its
-//! dashboards work unchanged. No metric has a name elsewhere, but those of the cluster, which have theirs in
-//! `tollgate_cluster::figures`.
+//! Prometheus metrics. They use OpenTelemetry's GenAI names with the labels and buckets of Envoy AI Gateway, so that
+//! its dashboards work unchanged. MCP metrics are defined in `mcp`, and cluster metrics in
+//! `tollgate_cluster::cluster_metrics`.
 //!
-//! Looking instruments up by six labels for each request would cost more than the request; a set of handles is kept for
-//! each combination of labels. Names that clients choose can't fill that table: of models that no route
-//! names and that never answered some are told by their names, the others as `_other`, as all are past the table's bound.
+//! Looking up instruments by six labels would cost more than serving the request, so the handles for each label set are
+//! cached. Clients choose model names, so cardinality is bounded. A model is labeled `_other` if the cache is full, or
+//! if it is not in a route, has never succeeded, and `MAX_FAILED_MODELS` such names are already in use.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -22,10 +22,8 @@ const TOKEN_USAGE: &str = "gen_ai.client.token.usage";
 const REQUEST_DURATION: &str = "gen_ai.server.request.duration";
 const TIME_TO_FIRST_TOKEN: &str = "gen_ai.server.time_to_first_token";
 const TIME_PER_OUTPUT_TOKEN: &str = "gen_ai.server.time_per_output_token";
-/// What a request's budgets cost it in time.
 const ADMISSION: &str = "tollgate.admission.duration";
 const REFUSALS: &str = "tollgate.refusals";
-/// Answers whose cost nobody knows.
 pub(super) const UNPRICED: &str = "tollgate.requests.unpriced";
 const IN_FLIGHT: &str = "tollgate.requests.in_flight";
 const CONFIG_PROBLEMS: &str = "tollgate.config.problems";
@@ -41,26 +39,26 @@ const LOG_LINES_DROPPED: &str = "tollgate.access_log.lines_dropped";
 const COST: &str = "tollgate.cost.nano_usd";
 pub(super) const SPANS_DROPPED: &str = "tollgate.traces.spans_dropped";
 
-// Read from the state at each scrape, with their descriptions.
+// Names and descriptions of the metrics that are computed at each scrape.
 pub(crate) const BUDGET_LIMIT: (&str, &str) =
-    ("tollgate.budget.limit", "What a bucket may spend in its window.");
-pub(crate) const BUDGET_SPENT: (&str, &str) = ("tollgate.budget.spent", "What it has spent.");
+    ("tollgate.budget.limit", "The bucket's limit for the current window.");
+pub(crate) const BUDGET_SPENT: (&str, &str) = ("tollgate.budget.spent", "The bucket's spent amount.");
 pub(crate) const BUDGET_LEFT: (&str, &str) =
-    ("tollgate.budget.left", "What it has not spent, leases included.");
+    ("tollgate.budget.left", "The bucket's unspent amount, including leases.");
 pub(crate) const BUDGET_FORECAST: (&str, &str) =
-    ("tollgate.budget.forecast", "What it will have spent by the window's end, at its recent pace.");
+    ("tollgate.budget.forecast", "The bucket's projected spend by window end, at its recent rate.");
 pub(crate) const WARNINGS_WAITING: (&str, &str) =
-    ("tollgate.budget.warnings_waiting", "Warnings that the webhook has not taken yet.");
-pub(crate) const LEDGER_ROWS: (&str, &str) = ("tollgate.ledger.rows", "Rows of the ledger in memory.");
-pub(crate) const VOLUMES: (&str, &str) = ("tollgate.ledger.volumes", "Volumes that the cluster has closed.");
+    ("tollgate.budget.warnings_waiting", "Budget warnings not yet delivered to the webhook.");
+pub(crate) const LEDGER_ROWS: (&str, &str) = ("tollgate.ledger.rows", "Ledger rows held in memory.");
+pub(crate) const VOLUMES: (&str, &str) = ("tollgate.ledger.volumes", "Closed ledger volumes in the cluster.");
 pub(crate) const VOLUMES_MISSING: (&str, &str) =
-    ("tollgate.ledger.volumes_missing", "Volumes that this node should have and lacks.");
+    ("tollgate.ledger.volumes_missing", "Ledger volumes that are missing on this node.");
 pub(crate) const VOLUMES_UNEXPORTED: (&str, &str) =
-    ("tollgate.ledger.volumes_unexported", "Volumes that this node has not exported yet.");
+    ("tollgate.ledger.volumes_unexported", "Ledger volumes that this node has not exported yet.");
 pub(crate) const INCIDENTS_DROPPED: (&str, &str) =
-    ("tollgate.incidents.dropped", "Incidents that found no room.");
+    ("tollgate.incidents.dropped", "Incidents that were dropped because they could not be stored.");
 
-/// Powers of four, 1 to 4^13 (OpenTelemetry's advice for token counts).
+/// Powers of four from 1 to 4^13, as OpenTelemetry recommends for token counts.
 const TOKEN_BUCKETS: [f64; 14] = [
     1.0,
     4.0,
@@ -85,25 +83,25 @@ const FIRST_TOKEN_BUCKETS_S: [f64; 21] = [
 ];
 const PER_TOKEN_BUCKETS_S: [f64; 12] = [0.01, 0.025, 0.05, 0.075, 0.1, 0.15, 0.2, 0.3, 0.4, 0.5, 0.75, 2.5];
 
-/// Microseconds where leases cover it, else as long as a commit and what it waits for.
+/// Admission takes microseconds if the node's leases cover it. Otherwise it waits for a Raft commit.
 const ADMISSION_BUCKETS_S: [f64; 17] = [
     0.000_001, 0.000_002, 0.000_005, 0.000_01, 0.000_02, 0.000_05, 0.000_1, 0.000_2, 0.000_5, 0.001, 0.002,
     0.005, 0.01, 0.02, 0.05, 0.1, 0.25,
 ];
-/// Commits, flushes and the waits for them: parts of a millisecond to seconds.
+/// For commit and flush latencies, from under a millisecond to seconds.
 const CLUSTER_BUCKETS_S: [f64; 14] =
     [0.0001, 0.0002, 0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 5.0];
 
-/// Combinations of labels that are told apart.
+/// The max number of cached label sets before new models are labeled `_other`.
 const MOST_LABEL_SETS: usize = 2_000;
-/// Models that are told by their names though they never answered.
+/// The max number of models that get their own label without ever having succeeded.
 const MOST_FAILED: usize = 100;
-/// Stands for every model past a bound.
+/// The label value for models beyond these limits.
 const OTHER: &str = "_other";
-/// OpenTelemetry's value for an error that has no name of its own.
+/// OpenTelemetry's fallback value for `error.type`.
 const OTHER_ERROR: &str = "_OTHER";
 
-/// All instruments of this node.
+/// The node's metrics registry.
 pub(crate) struct Metrics {
     recorder: Arc<PrometheusRecorder>,
     handle: PrometheusHandle,
@@ -113,7 +111,7 @@ pub(crate) struct Metrics {
     growing: Mutex<()>,
 }
 
-/// The gauges that others set.
+/// Instruments that other modules update.
 #[derive(Clone)]
 pub(crate) struct Gauges {
     pub(crate) in_flight: Gauge,
@@ -122,7 +120,7 @@ pub(crate) struct Gauges {
     pub(crate) log_lines_dropped: Counter,
 }
 
-/// What tells instruments apart. Kept with owned text, looked up with borrowed.
+/// The key of the instrument cache. It is stored with `String` and looked up with `&str`.
 #[derive(Clone, PartialEq, Eq, Hash)]
 struct Labels<Text> {
     operation: &'static str,
@@ -158,16 +156,16 @@ impl<Text> Labels<Text> {
     }
 }
 
-/// Names of models that clients chose.
+/// The client-supplied model names that are used as label values.
 #[derive(Default)]
 struct Names {
     answered: HashSet<String>,
-    /// Those that only failed so far.
+    /// Models that have only failed so far.
     failed: HashSet<String>,
 }
 
 impl Names {
-    /// Whether a model that failed is told by this name.
+    /// Whether a failed request may use this model name as a label. Remembers a new name if the limit allows it.
     fn take(&mut self, model: &str) -> bool {
         let is_known = self.answered.contains(model) || self.failed.contains(model);
         is_known || self.failed.len() < MOST_FAILED && self.failed.insert(model.to_owned())
@@ -214,30 +212,30 @@ impl Metrics {
         let builder = builder.map_err(|error| error.to_string())?;
         let recorder = builder.build_recorder();
         for (name, text) in [
-            (TOKEN_USAGE, "Tokens by kind, of each answer."),
-            (REQUEST_DURATION, "Seconds from the request's head to the answer's last byte."),
-            (TIME_TO_FIRST_TOKEN, "Seconds from the request's head to the first output."),
+            (TOKEN_USAGE, "Tokens per request, by token type."),
+            (REQUEST_DURATION, "Seconds from the request headers to the last response byte."),
+            (TIME_TO_FIRST_TOKEN, "Seconds from the request headers to the first output."),
             (TIME_PER_OUTPUT_TOKEN, "Seconds per output token after the first."),
-            (ADMISSION, "Seconds until budgets held what a request may cost."),
+            (ADMISSION, "Seconds taken to reserve a request's cost from its budgets."),
         ] {
             recorder.describe_histogram(KeyName::from_const_str(name), None, text.into());
         }
         let own = [
-            (REFUSALS, "Requests that were refused, by reason."),
-            (COST, "What answers cost, in billionths of a dollar."),
-            (SPANS_DROPPED, "Spans that the collector did not take."),
-            (UNPRICED, "Answers whose cost nobody knows."),
-            (IN_FLIGHT, "Requests that run now."),
-            (CONFIG_PROBLEMS, "What is wrong with the configuration."),
-            (CONFIG_REVISION, "Counts up with each configuration that takes effect."),
-            (KUBERNETES_WATCHING, "1 on the node that follows the API server."),
-            (KUBERNETES_EVENT_AGE, "Seconds since the API server last said anything, by kind."),
-            (KUBERNETES_LISTS, "Whole lists that were asked for, by kind."),
-            (KUBERNETES_EXPIRED, "Watches that the API server had forgotten the beginning of, by kind."),
-            (KUBERNETES_ERRORS, "Errors of the API server and on the way to it, by kind."),
-            (KUBERNETES_PROPOSALS, "Changes of the configuration that were proposed, by outcome."),
-            (KUBERNETES_STATUS_WRITES, "Statuses that were written to the API server, by outcome."),
-            (LOG_LINES_DROPPED, "Lines of the access log that nobody took in time."),
+            (REFUSALS, "Refused requests, by reason."),
+            (COST, "Cost of requests, in billionths of a US dollar."),
+            (SPANS_DROPPED, "Spans dropped because the queue was full or the export failed."),
+            (UNPRICED, "Requests to models that have no price."),
+            (IN_FLIGHT, "Requests in flight."),
+            (CONFIG_PROBLEMS, "Errors in the current configuration."),
+            (CONFIG_REVISION, "Increases each time a new configuration takes effect."),
+            (KUBERNETES_WATCHING, "1 on the node that watches the Kubernetes API server."),
+            (KUBERNETES_EVENT_AGE, "Seconds since the API server last sent data, by kind."),
+            (KUBERNETES_LISTS, "Full list requests to the API server, by kind."),
+            (KUBERNETES_EXPIRED, "Watches whose resource version had expired, by kind."),
+            (KUBERNETES_ERRORS, "API server and connection errors, by kind."),
+            (KUBERNETES_PROPOSALS, "Configuration changes proposed to the cluster, by outcome."),
+            (KUBERNETES_STATUS_WRITES, "Status updates sent to the API server, by outcome."),
+            (LOG_LINES_DROPPED, "Access log lines dropped due to a full buffer or a write error."),
         ];
         for (name, text) in own.into_iter().chain(figures::DESCRIPTIONS) {
             let (name, text) = (KeyName::from_const_str(name), SharedString::const_str(text));
@@ -256,18 +254,18 @@ impl Metrics {
         })
     }
 
-    /// Has what is recorded anywhere in this process counted here. Once a process.
+    /// Installs this registry as the process's global recorder. It can be called only once.
     pub(crate) fn install(&self) -> Result<(), String> {
         let recorder = Arc::clone(&self.recorder);
-        metrics::set_global_recorder(recorder).map_err(|_taken| "metrics are recorded elsewhere".to_owned())
+        metrics::set_global_recorder(recorder).map_err(|_taken| "metrics recorder already set".to_owned())
     }
 
-    /// For the admin's `/metrics`, and for the upkeep that keeps histograms small.
+    /// The handle that renders `/metrics` and runs the periodic upkeep that bounds histogram memory.
     pub(crate) fn handle(&self) -> PrometheusHandle {
         self.handle.clone()
     }
 
-    /// The gauges that are set from elsewhere.
+    /// Registers the instruments that other modules update.
     pub(crate) fn gauges(&self) -> Gauges {
         let gauge = |name| self.recorder.register_gauge(&Key::from_static_name(name), &METADATA);
         Gauges {
@@ -280,7 +278,7 @@ impl Metrics {
         }
     }
 
-    /// The instruments of what follows an API server, for these kinds.
+    /// Registers the Kubernetes controller's metrics for these resource kinds.
     pub(crate) fn kubernetes(&self, kinds: impl Iterator<Item = &'static str>) -> OfKubernetes {
         let key = |name, label, value| Key::from_parts(name, vec![Label::from_static_parts(label, value)]);
         let counter =
@@ -307,7 +305,7 @@ impl Metrics {
         }
     }
 
-    /// Counts a request that is over.
+    /// Records a finished request.
     pub(crate) fn record(&self, trail: &Trail) {
         if let End::Refused(reason) = trail.end {
             let key = Key::from_parts(REFUSALS, vec![Label::from_static_parts("reason", reason)]);
@@ -319,7 +317,7 @@ impl Metrics {
         if let Some(said) = &trail.tools {
             tools::record(&self.recorder, said, trail);
         }
-        // What is passed on has no operation, and is no work of a model that anybody knows.
+        // HTTPRoute and MCP requests have no operation, so they get no GenAI metrics.
         let is_known = trail.attempts > 0 && !trail.operation.is_empty();
         let Some(rule) = trail.rule.as_ref().filter(|_| is_known) else {
             return;

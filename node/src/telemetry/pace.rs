@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-/// When output came.
+/// The arrival times of the first and the latest output.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Pace {
     first: Option<Instant>,
@@ -16,12 +16,12 @@ impl Pace {
         self.last = Some(now);
     }
 
-    /// From `started` to the first output.
+    /// The time from `started` to the first output.
     pub(crate) fn to_first(self, started: Instant) -> Option<Duration> {
         self.first.map(|first| first.saturating_duration_since(started))
     }
 
-    /// Per output token after the first.
+    /// The average time per output token after the first.
     pub(crate) fn per_token(self, output_tokens: u64) -> Option<Duration> {
         let span = self.last?.saturating_duration_since(self.first?);
         let rest = u32::try_from(output_tokens.checked_sub(1)?).ok().filter(|rest| *rest > 0)?;

@@ -1,5 +1,5 @@
-//! Metrics of servers of tools: names and labels of Envoy AI Gateway. Methods are told by name if the protocol has them; a client
-//! may invent others.
+//! MCP metrics, with the names and labels of Envoy AI Gateway. Clients can send any method name, so only the protocol's
+//! own methods are used as label values.
 
 use std::time::Duration;
 
@@ -17,9 +17,9 @@ const CAPABILITIES: &str = "mcp.capabilities.negotiated";
 const PROGRESS: &str = "mcp.progress.notifications";
 
 const DESCRIPTIONS: [(&str, &str); 3] = [
-    (METHODS, "Messages of clients to servers of tools, by method and outcome."),
-    (CAPABILITIES, "What clients and servers said that they can do, when a session began."),
-    (PROGRESS, "Notices of progress that servers of tools sent."),
+    (METHODS, "MCP messages from clients, by method and outcome."),
+    (CAPABILITIES, "Capabilities that MCP clients and servers declared at initialization."),
+    (PROGRESS, "Progress notifications from MCP servers."),
 ];
 
 const KNOWN: [&str; 25] = [
@@ -50,16 +50,16 @@ const KNOWN: [&str; 25] = [
     "response",
 ];
 
-/// What a client told servers of tools, for metrics and logs.
+/// The details of an MCP message that are used in metrics and logs.
 #[derive(Debug, Default)]
 pub(crate) struct Said {
-    /// Such as `tools/call`; `response` where it answers a server.
+    /// The method, such as `tools/call`, or `response` for a response to a server's request.
     pub(crate) method: String,
-    /// The JSON-RPC id, which an error response repeats.
+    /// The JSON-RPC ID, which an error response repeats.
     pub(crate) id: Option<Box<RawValue>>,
-    /// Notices of progress that came back.
+    /// The number of progress notifications that were relayed to the client.
     pub(crate) progress: u64,
-    /// What each side can do, where a session began.
+    /// The capabilities declared in `initialize`, each with its side: `client` or `server`.
     pub(crate) capabilities: Vec<(&'static str, String)>,
 }
 
@@ -67,13 +67,13 @@ pub(super) fn describe(recorder: &PrometheusRecorder) {
     for (name, text) in DESCRIPTIONS {
         recorder.describe_counter(KeyName::from_const_str(name), None, text.into());
     }
-    let text = "Seconds from a message's head to the end of its answer.";
+    let text = "Seconds from an MCP request's headers to the end of its response.";
     recorder.describe_histogram(KeyName::from_const_str(DURATION), None, text.into());
-    let text = "Seconds until a session with all servers of a route began.";
+    let text = "Seconds taken to initialize a session with all MCP servers of a route.";
     recorder.describe_histogram(KeyName::from_const_str(INITIALIZATION), None, text.into());
 }
 
-/// Counts a message that is over.
+/// Records a finished MCP request.
 pub(super) fn record(recorder: &PrometheusRecorder, said: &Said, trail: &Trail) {
     let method = KNOWN.into_iter().find(|known| *known == said.method).unwrap_or("_other");
     let error = match trail.end {

@@ -1,5 +1,5 @@
-//! Traces: one span a request, sent by OTLP over HTTP. OpenTelemetry's own variables set it up, and W3C Trace Context links it
-//! to the client's span and the provider's.
+//! Tracing: one span per request, exported with OTLP over HTTP. It is configured by the standard OpenTelemetry
+//! environment variables. W3C Trace Context links the span to those of the client and the provider.
 
 mod span;
 
@@ -23,7 +23,7 @@ const BATCH: usize = 1_024;
 
 type Variables<'a> = &'a dyn Fn(&str) -> Option<String>;
 
-/// Where a request's span stands.
+/// The IDs of a request's trace, span and parent span.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SpanIds {
     trace: u128,
@@ -34,19 +34,19 @@ pub(crate) struct SpanIds {
 pub(super) struct Traces {
     collector: Receiver,
     resource: Vec<Value>,
-    /// The share of traces that is kept.
+    /// The fraction of traces to sample.
     ratio: f64,
-    /// Whether a client's own choice counts instead.
+    /// Whether the parent span's sampling decision overrides `ratio`.
     follows_parent: bool,
     waiting: Mutex<Vec<Span>>,
     sending: Mutex<()>,
 }
 
 impl Traces {
-    /// None where no collector is named. A setting that can't be followed costs the traces and not the node: platforms set
-    /// these variables for all their programs.
+    /// Starts the exporter, or returns `None` if no collector is configured. An unsupported setting disables tracing
+    /// but does not stop the node, because platforms often set these variables for all their workloads.
     pub(super) fn start(variable: Variables<'_>) -> Result<Option<Arc<Self>>, String> {
-        let read = Self::read(variable).inspect_err(|why| tracing::warn!("no traces are sent: {why}"));
+        let read = Self::read(variable).inspect_err(|why| tracing::warn!("tracing is disabled: {why}"));
         let Some(traces) = read.ok().flatten().map(Arc::new) else { return Ok(None) };
         let own = Arc::clone(&traces);
         threads::repeat("traces", SEND_EVERY, move || own.send())?;
@@ -69,7 +69,7 @@ impl Traces {
         };
         if otlp("PROTOCOL").is_some_and(|protocol| !protocol.starts_with("http/")) {
             return Err(
-                "OTEL_EXPORTER_OTLP_PROTOCOL: expected http/json; collectors take it on port 4318".to_owned()
+                "OTEL_EXPORTER_OTLP_PROTOCOL: expected http/json (usually on collector port 4318)".to_owned()
             );
         }
         let headers = pairs(otlp("HEADERS"))
@@ -87,7 +87,7 @@ impl Traces {
             }
             _ => {
                 return Err(format!(
-                    "OTEL_TRACES_SAMPLER: expected always_on, always_off or traceidratio, `{sampler}` came"
+                    "OTEL_TRACES_SAMPLER: expected always_on, always_off or traceidratio, got `{sampler}`"
                 ));
             }
         };
@@ -108,7 +108,8 @@ impl Traces {
         }))
     }
 
-    /// The headers of a request that is not sampled stay as they are.
+    /// Makes the sampling decision. If the request is sampled, sets `traceparent` for the upstream; otherwise leaves
+    /// the headers unchanged.
     pub(super) fn begin(&self, headers: &mut HeaderMap) -> Option<SpanIds> {
         let parent = headers.get(TRACEPARENT).and_then(|value| parent(value.to_str().ok()?));
         let trace = parent.map_or_else(|| rand::random::<u128>().max(1), |(trace, ..)| trace);
@@ -134,9 +135,9 @@ impl Traces {
         }
     }
 
-    /// On a thread of its own, since the caller's runs a runtime.
+    /// Exports the queued spans on a separate thread, because the calling thread runs an async runtime.
     pub(super) fn flush(&self) {
-        let _the_node_ends_anyway = std::thread::scope(|scope| scope.spawn(|| self.send()).join());
+        let _ignored_at_shutdown = std::thread::scope(|scope| scope.spawn(|| self.send()).join());
     }
 
     fn send(&self) -> Result<(), String> {
@@ -150,7 +151,7 @@ impl Traces {
             body["resourceSpans"][0]["scopeSpans"][0]["spans"] = some.iter().map(Span::encoded).collect();
             let why = match self.collector.post(body.to_string()) {
                 Ok(status) if status.is_success() => continue,
-                Ok(status) => format!("the collector answered {status}"),
+                Ok(status) => format!("the collector returned status {status}"),
                 Err(why) => why,
             };
             metrics::counter!(SPANS_DROPPED).increment((all.len() - number * BATCH) as u64);
@@ -170,7 +171,7 @@ fn pairs(list: Option<String>) -> Vec<(String, String)> {
         .collect()
 }
 
-/// Trace, span, and whether it is sampled (W3C Trace Context, `traceparent`).
+/// Parses a W3C `traceparent` header into the trace ID, the span ID and the sampled flag.
 fn parent(header: &str) -> Option<(u128, u64, bool)> {
     let mut parts = header.split('-');
     let mut next = |digits| {

@@ -1,4 +1,4 @@
-//! Models without a price: counted, and each named once in the log. The ledger has 0 USD for them, which is not what they cost.
+//! Counts requests to models without a price, and logs each such model once. The ledger records their cost as 0 USD.
 
 use std::collections::BTreeSet;
 use std::sync::{Mutex, PoisonError};
@@ -7,17 +7,17 @@ use tollgate_crds::ResourceName;
 
 use super::metrics::UNPRICED;
 
-/// Clients choose names of models: past so many, no more are told.
+/// The max number of models to log, because clients can send any model name.
 const MOST_TOLD: usize = 1_000;
 
 static TOLD: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 
-/// An answer of a model was booked without a price.
+/// Records a request that was settled without a price.
 pub(crate) fn booked(backend: &ResourceName, model: &str) {
     ::metrics::counter!(UNPRICED).increment(1);
     let mut told = TOLD.lock().unwrap_or_else(PoisonError::into_inner);
     if told.len() < MOST_TOLD && told.insert(format!("{backend} {model}")) {
         drop(told);
-        tracing::warn!(%backend, model, "no price is known for this model: the ledger has its tokens, and no cost; a PriceList can say it");
+        tracing::warn!(%backend, model, "no price is known for this model: the ledger records its tokens but no cost; add it to a PriceList");
     }
 }

@@ -1,4 +1,5 @@
-//! Counting tokens: by the upstream where it can, otherwise here, which is an estimate and says so.
+//! Token counting requests. If the backend cannot count tokens, the gateway estimates the count and sets
+//! `x-tollgate-estimated`.
 
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use tollgate_api::exchange;
@@ -17,10 +18,11 @@ impl Attempt<'_> {
         }
     }
 
-    /// Whether the upstream can't count this at all, which is no fault of the request.
+    /// Whether the error means that the backend does not support token counting, rather than that the request is
+    /// invalid.
     fn is_unable(&self, refusal: &Refusal) -> bool {
         if let Refusal::Untranslatable(error) = refusal {
-            return error.param.is_none(); // No field is to blame.
+            return error.param.is_none(); // No specific field caused the error.
         }
         if let Refusal::Upstream { status, body, .. } = refusal {
             return exchange::cannot_count(*status, body, self.model);
@@ -31,9 +33,9 @@ impl Attempt<'_> {
     async fn estimate(&self) -> Result<Reply, Failed> {
         let (endpoint, body) = (self.endpoint, self.accepted.body.clone());
         let model = self.model.to_owned();
-        // The longest of bodies take a second, which other requests must not wait for.
+        // The largest bodies take about a second to tokenize, which must not block other requests.
         let counting = tokio::task::spawn_blocking(move || exchange::estimate(endpoint, &body, &model));
-        let counted = counting.await.map_err(|_| self.unreachable("its tokens can't be counted here"))?;
+        let counted = counting.await.map_err(|_| self.unreachable("local token counting failed"))?;
         let (reading, body) = counted.map_err(|error| Failed::for_good(Refusal::Untranslatable(error)))?;
         let headers = HeaderMap::from_iter([
             (header::CONTENT_TYPE, HeaderValue::from_static("application/json")),

@@ -1,4 +1,4 @@
-//! Which candidate a request tries next, and when it gives up.
+//! Failover: decides which candidate backend a request tries next, and when to give up.
 
 use std::time::Duration;
 
@@ -15,25 +15,25 @@ use crate::request::admit::Admission;
 use crate::request::gateway::Gateway;
 use crate::request::route::{Plan, Routed};
 
-/// Attempts after the first, unless a policy sets the number.
+/// The max number of attempts after the first, unless a policy overrides it.
 const DEFAULT_RETRIES: u32 = 3;
-/// More candidates than most rules have; past it, memory is allocated.
+/// Per-candidate state is stored on the stack for up to this many candidates, which covers most rules.
 const FEW: usize = 8;
 /// The max delay before the only backend is retried. The actual delay is between half of it and all of it.
 const BACKOFF: Duration = Duration::from_millis(200);
 
-/// For each candidate of a rule, whether it is excluded.
+/// One flag per candidate of a rule: whether it was already tried or is excluded.
 pub(crate) type Tried = SmallVec<[bool; FEW]>;
 
-/// The attempts of one request.
+/// The failover state of one request.
 pub(crate) struct Failover<'a> {
     pub(super) routed: Routed<'a>,
     pub(super) endpoint: Endpoint,
-    /// Takes the response headers of a stream that has opened and is slow to produce output.
+    /// Receives the response headers of a stream that has opened but is slow to produce output.
     pub(super) early_headers: Option<&'a SetOnce<HeaderMap>>,
     tried: Tried,
     attempts: u32,
-    /// The prompt exceeded a context window, and only the fallbacks for that are eligible.
+    /// The prompt exceeded a context window, so only context window fallbacks are eligible.
     needs_larger_context: bool,
 }
 
@@ -43,7 +43,8 @@ impl<'a> Failover<'a> {
         Self { routed, endpoint, early_headers: None, tried, attempts: 0, needs_larger_context: false }
     }
 
-    /// Lets failover go on after the client has received response headers, which are handed over in `headers`.
+    /// Allows failover to continue after the client has received response headers. They are published through
+    /// `headers`.
     pub(crate) fn with_early_headers(self, headers: &'a SetOnce<HeaderMap>) -> Self {
         Self { early_headers: Some(headers), ..self }
     }
@@ -66,7 +67,7 @@ impl<'a> Failover<'a> {
             && self.routed.plan.rule.candidates.iter().any(|one| one.is_context_fallback)
     }
 
-    /// The candidate to try after `index` failed.
+    /// Returns the candidate to try after the one at `index` failed, or `None` to give up.
     pub(super) fn next(&mut self, index: usize, again: Again) -> Option<usize> {
         match again {
             Again::WithLargerContext if self.has_context_fallback() => {
@@ -92,10 +93,10 @@ impl<'a> Failover<'a> {
     }
 }
 
-/// The candidate that is next, if any is left.
+/// Picks an untried candidate by priority, health, distance and weight. Returns `None` if none is left.
 pub(crate) fn choose(gateway: &Gateway, plan: &Plan, model: &str, tried: &[bool]) -> Option<usize> {
     if let ([only], [false]) = (&plan.rule.candidates[..], tried) {
-        return (only.weight > 0).then_some(0); // However it fares: there is no other.
+        return (only.weight > 0).then_some(0); // The only candidate is used even if it is unhealthy.
     }
     let now_ms = gateway.elapsed_ms();
     let standing = plan.rule.candidates.iter().zip(tried).map(|(candidate, tried)| Standing {
@@ -105,7 +106,7 @@ pub(crate) fn choose(gateway: &Gateway, plan: &Plan, model: &str, tried: &[bool]
         readiness: readiness(plan, candidate, model, now_ms),
         tried: *tried,
     });
-    // Looked at more than once.
+    // Collected because `choice::next` iterates more than once.
     let standing: SmallVec<[Standing; FEW]> = standing.collect();
     choice::next(standing.iter().copied(), rand::random())
 }

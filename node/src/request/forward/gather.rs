@@ -1,5 +1,7 @@
-//! An answer that its client wants in one piece, and that came in pieces so that budgets can pay for it while it grows. Until its
-//! end the client has heard nothing, so another candidate can still take over.
+//! Assembles a non-streaming response from an upstream stream.
+//!
+//! The backend is asked to stream so that the reservation can grow with the output. The client receives nothing until
+//! the stream ends, so failover remains possible.
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -16,14 +18,14 @@ use crate::request::admit::Admission;
 use crate::request::admit::Funds;
 use crate::request::meter;
 
-/// What comes next.
+/// The result of polling a response body whose output is limited by budgets.
 pub(super) enum Next {
     Frame(Option<Result<Frame<Bytes>, Broken>>),
-    /// No budget pays for more.
+    /// A budget cannot pay for more output.
     Short,
 }
 
-/// The body's next frame, if budgets cover it.
+/// Polls the body for its next frame, once the reservation is large enough.
 pub(super) fn poll_next(
     context: &mut Context<'_>,
     body: &mut Answer,

@@ -1,6 +1,6 @@
-//! What a backend's response says about its health, and where the request may be retried.
+//! Updates a backend's health from its response, and decides where the request may be retried.
 //!
-//! A rate limit or an overload is recorded for the model. Any other failure is recorded for the address.
+//! Rate limits and overloads are recorded per model. All other failures are recorded per endpoint.
 
 use std::time::Duration;
 
@@ -23,20 +23,20 @@ impl Attempt<'_> {
         breaker.models.succeeded(self.model, self.gateway.elapsed_ms());
     }
 
-    /// Records an error status. `pause` is its `Retry-After`.
+    /// Records an error status in the circuit breaker and returns the retry decision.
     pub(super) fn error_status(&self, call: &Call<'_>, status: StatusCode, pause: Option<Duration>) -> Again {
         let breaker = &call.endpoint.breaker;
         let again = match status.as_u16() {
             _ if let Some(again) = self.turned_away(call, status, pause) => again,
             429 => return self.rate_limited(breaker, call.proof.key(), pause),
             503 | 529 => return self.overloaded(breaker),
-            // Not implemented, and no such HTTP version: asking again changes nothing.
+            // Not Implemented and HTTP Version Not Supported: retrying the same backend cannot help.
             501 | 505 => return Again::Elsewhere,
             408 | 500..=599 => return self.failed(breaker),
             status if self.plan.rule.trying.statuses.contains(&status) => Again::Anywhere,
-            // This backend may lack the model that another one has.
+            // Another backend may have the model that this one lacks.
             403 | 404 => Again::Elsewhere,
-            // Bedrock's status for a model that failed, not its service.
+            // Bedrock returns 424 when the model failed but the service is healthy.
             424 => Again::Anywhere,
             _ => Again::Never,
         };
@@ -44,7 +44,7 @@ impl Attempt<'_> {
         again
     }
 
-    /// Records an error event in a stream of which the client has received nothing.
+    /// Records an error event that arrived before any output was sent to the client.
     pub(super) fn error_event(&self, breaker: &Breaker, key: Option<&InUse>, error: &ApiError) -> Failed {
         let mut texts = error.code.iter().chain([&error.message]);
         let is_too_long = texts.any(|text| exchange::exceeds_context(text.as_bytes()));
@@ -68,7 +68,8 @@ impl Attempt<'_> {
         Failed { did: Did::Refuse, ..Failed::with(Refusal::FailedAtOnce(error.clone()), again) }
     }
 
-    /// The prompt is too long. Without a fallback for that, a policy that retries the status still applies.
+    /// The retry decision for a prompt that exceeds the context window. If the rule has no context window fallback, a
+    /// policy that retries this status still applies.
     pub(super) fn exceeds_context(&self, by_status: Again) -> Again {
         if by_status == Again::Never || self.failover.has_context_fallback() {
             Again::WithLargerContext

@@ -1,4 +1,4 @@
-//! What an upstream says: a good answer, of which the first bytes are waited for, or a no.
+//! Reads a backend's response: the first bytes of a success response, or the body of an error response.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use http_body_util::{BodyExt, Limited};
 use hyper::body::{Body as _, Frame};
 use tollgate_api::error::ApiError;
 use tollgate_api::exchange;
-use tollgate_api::exchange::{Mode, Replies, Reply as Reading};
+use tollgate_api::exchange::{Mode, Replies};
 use tollgate_runtime::clock;
 use tollgate_upstream::Endpoint;
 use tollgate_upstream::answer::{Answer, Broken};
@@ -21,15 +21,15 @@ use super::{Attempt, COLLECT_LIMIT, Content, Did, Failed, Reply, within};
 use crate::request::translate::Prepared;
 use crate::request::translate::hop;
 
-/// Answers in text are shorter.
+/// JSON responses up to this size are buffered. Text completions are smaller than this.
 const SHORT: usize = 256 * 1024;
-/// An upstream's error message.
+/// The max size of an error body.
 const ERROR_LIMIT: usize = 1024 * 1024;
-/// An upstream that began an error gets this long to finish it.
+/// The timeout for reading an error body.
 const ERROR_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Attempt<'_> {
-    /// A good answer begins: wait for its first bytes, since until then another candidate can take over.
+    /// Reads the start of a success response. Failover is still possible if this fails.
     pub(super) async fn read(
         &self,
         response: Response<Answer>,
@@ -39,7 +39,7 @@ impl Attempt<'_> {
         let endpoint = call.endpoint;
         let (head, mut body) = response.into_parts();
         if let Some(encoding) = head.headers.get(header::CONTENT_ENCODING) {
-            let reason = format!("it answered in an encoding that nobody asked for: {encoding:?}");
+            let reason = format!("unexpected Content-Encoding {encoding:?}");
             return Err(self.broken(&endpoint.breaker, &reason));
         }
         let replies = replies.at(clock::unix_ms() / 1_000).headed(&head.headers);
@@ -49,7 +49,7 @@ impl Attempt<'_> {
             call.upstream.learned.asked_to_stream(did);
         }
         let content = match reading.mode() {
-            // One of no bytes has nothing to be read.
+            // An empty body has nothing to parse.
             Mode::Pass
                 if !body.is_end_stream() && content_type(&head.headers).starts_with("application/json") =>
             {
@@ -70,7 +70,7 @@ impl Attempt<'_> {
                 let collected = within(self.limit(), Limited::new(body, COLLECT_LIMIT).collect()).await;
                 let collected = collected.ok_or_else(|| self.timed_out(endpoint).half_way())?;
                 let whole = collected
-                    .map_err(|_| self.broken(&endpoint.breaker, "it broke off").half_way())?
+                    .map_err(|_| self.broken(&endpoint.breaker, "incomplete or oversized body").half_way())?
                     .to_bytes();
                 let mut ready = Vec::new();
                 let read = reading.feed(whole, &mut ready).and_then(|()| reading.finish(&mut ready));
@@ -78,24 +78,24 @@ impl Attempt<'_> {
                 Content::Whole(ready)
             }
         };
-        // A stream has succeeded only once it has output.
+        // A stream counts as a success only after it has produced output.
         if matches!(reading.mode(), Mode::Pass | Mode::Collect) {
             self.succeeded(&endpoint.breaker);
         }
         Ok(self.reply(head, reading, content))
     }
 
-    /// An answer that is short is read to its end, so that its client can be told at once what it cost.
+    /// Buffers a short response completely, so that its cost can be reported in the response headers.
     async fn short(
         &self,
         endpoint: &Endpoint,
-        reading: &mut Reading,
+        reading: &mut exchange::Reply,
         mut body: Answer,
     ) -> Result<Content, Failed> {
         let mut ready = Vec::new();
         let mut length = 0;
         while length <= SHORT {
-            // A body of known length is over with its last byte: nobody asks for more of it.
+            // A body of known length ends with its last byte, so it is not polled again.
             let frame =
                 if body.is_end_stream() { Some(None) } else { within(self.limit(), body.frame()).await };
             let frame = frame.ok_or_else(|| self.timed_out(endpoint).half_way())?;
@@ -107,24 +107,24 @@ impl Attempt<'_> {
         Ok(Content::Flowing(ready, body))
     }
 
-    /// Passes a body's next frame to its reader. False if the body has ended.
+    /// Passes the next body frame to the response processor. Returns `false` if the body has ended.
     pub(super) fn feed(
         &self,
         breaker: &Breaker,
         frame: Option<Result<Frame<Bytes>, Broken>>,
-        reading: &mut Reading,
+        reading: &mut exchange::Reply,
         ready: &mut Vec<Bytes>,
     ) -> Result<bool, Failed> {
         let is_open = frame.is_some();
         let read = match frame {
             Some(Ok(frame)) => frame.into_data().map_or(Ok(()), |data| reading.feed(data, ready)),
-            Some(Err(_)) => return Err(self.broken(breaker, "it broke off").half_way()),
+            Some(Err(_)) => return Err(self.broken(breaker, "the body is incomplete").half_way()),
             None => reading.finish(ready),
         };
         read.map(|()| is_open).map_err(|error| self.broken(breaker, &error.message).half_way())
     }
 
-    /// Some proxies report a failure as a JSON error with status 200.
+    /// Fails if the body is a JSON error. Some proxies report failures that way with status 200.
     pub(super) fn unless_error_body(&self, reply: Reply) -> Result<Reply, Failed> {
         let seen = reply.reading.seen();
         let is_error = seen.failed && seen.usage.is_none() && !seen.has_output();
@@ -136,9 +136,9 @@ impl Attempt<'_> {
         Err(Failed { response: Some(Box::new(reply)), ..failed })
     }
 
-    fn reply(&self, head: Parts, reading: Reading, content: Content) -> Reply {
+    fn reply(&self, head: Parts, reading: exchange::Reply, content: Content) -> Reply {
         let Parts { status, mut headers, .. } = head;
-        // Whatever framing the upstream has, clients get theirs.
+        // The content type must match the client's framing, which can differ from the backend's.
         if let Some(said) = reading.content_type()
             && !content_type(&headers).trim_start().starts_with(said)
         {
@@ -149,7 +149,7 @@ impl Attempt<'_> {
         Reply { status, headers, reading, content, deadline, idle, cut_by: None, taken: None }
     }
 
-    /// The upstream said no: keep its words, in the client's dialect, and what they mean for its health.
+    /// Reads an error response, translates it to the client's dialect and updates the backend's health.
     pub(super) async fn refused(
         &self,
         response: Response<Answer>,

@@ -1,5 +1,5 @@
-//! forward: send it, and go on to the next candidate until somebody answers or nobody is left. All of this happens
-//! before the client has seen any output, so nothing that goes wrong here needs to be undone.
+//! The forward step: sends a request to a backend, and fails over to the next candidate until one responds or none is
+//! left. The client has received no output yet, so a failed attempt needs no rollback.
 
 mod counting;
 mod distrust;
@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use http::{HeaderMap, Method, Request, Response, StatusCode};
 use tollgate_api::endpoint::Endpoint as ApiEndpoint;
-use tollgate_api::exchange::{self, Additions, Has, Mode, Replies, Reply as Reading, Seen};
+use tollgate_api::exchange::{self, Additions, Has, Mode, Replies, Seen};
 use tollgate_crds::Candidate;
 use tollgate_ratelimit::price::Aside;
 use tollgate_ratelimit::{Certainty, Usage};
@@ -43,43 +43,41 @@ pub(crate) use failover::{Failover, Tried, choose};
 use prove::{Call, Proof};
 use send::{PermitBody, SendError};
 
-/// A backend whose key is turned away is asked with another one; with so many at most.
+/// The max number of API keys that one attempt tries when keys are rejected or rate limited.
 const MOST_KEYS: u32 = 8;
-/// Fields that an upstream may refuse one after the other.
+/// The max number of retries after a backend rejects fields that the gateway added.
 const MOST_UNWANTED: u32 = 3;
-/// An answer that must be whole before it can be translated.
+/// The max size of a response that must be buffered completely for translation.
 const COLLECT_LIMIT: usize = 64 * 1024 * 1024;
 
-/// The answer of the upstream that took the request.
+/// The response of the backend that served a model call.
 pub(crate) struct Reply {
     pub(crate) status: StatusCode,
     pub(crate) headers: HeaderMap,
-    pub(crate) reading: Reading,
+    pub(crate) reading: exchange::Reply,
     pub(crate) content: Content,
-    /// When the whole exchange has to be over.
+    /// The deadline for the entire request.
     pub(crate) deadline: Option<Instant>,
-    /// How long a stream may be silent.
+    /// The max time between two chunks of a stream.
     pub(crate) idle: Option<Duration>,
-    /// The budget that ended it, where it was put together from pieces.
+    /// The budget that truncated the response, if the response was assembled from a stream.
     pub(crate) cut_by: Option<Scarce>,
-    /// What it keeps from others until it has ended.
     taken: Option<Taken>,
 }
 
-/// A seat in a pool, a connection's part, and the key that it was asked with.
+/// The resources that a response holds until it ends: in-flight count, stream permit and API key.
 struct Taken {
     _seated: Seated,
     _place: Place,
     key: Option<InUse>,
-    /// Of the address that responds.
+    /// The circuit breaker of the responding endpoint.
     breaker: Arc<Breaker>,
 }
 
-/// What is left to be read.
+/// A response body.
 pub(crate) enum Content {
-    /// Bytes that are ready, then whatever the upstream still sends.
+    /// The chunks that are already processed, and the unread rest of the body.
     Flowing(Vec<Bytes>, Answer),
-    /// Everything is here.
     Whole(Vec<Bytes>),
 }
 
@@ -89,47 +87,44 @@ struct Sent {
     proof: Proof,
 }
 
-/// How an attempt ended without an answer.
+/// A failed attempt.
 struct Failed {
     refusal: Refusal,
-    /// What it took nevertheless: by a batch of which only a part was answered.
+    /// The usage to charge despite the failure, if some parts of a split batch succeeded.
     spent: Option<Box<Usage>>,
-    /// What the upstream did.
     did: Did,
-    /// What it refuses of what the gateway added.
+    /// The fields that the gateway added and the backend rejected.
     unwanted: Additions,
-    /// Another backend, or the same one a moment later, may do better.
     again: Again,
-    /// The response with status 200 that holds this error. The client gets it unchanged if there is no further attempt.
+    /// The status 200 response that contains this error. The client receives it unchanged if there is no retry.
     response: Option<Box<Reply>>,
 }
 
-/// What an upstream did for an attempt that failed.
+/// How far a failed attempt got, which decides whether it is charged.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Did {
-    /// It never had it.
     Nothing,
-    /// It said no.
+    /// The backend returned an error.
     Refuse,
-    /// It had it, and may have worked until the end.
+    /// The backend received the request and may have processed all of it.
     Work,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Again {
-    /// The request itself is at fault.
+    /// Do not retry: the request is invalid or its deadline has passed.
     Never,
-    /// At a context window fallback: the prompt is too long for this model.
+    /// Retry at a context window fallback: the prompt is too long for this model.
     WithLargerContext,
-    /// Here at once, with another key.
+    /// Retry the same backend immediately with another API key.
     WithAnotherKey,
-    /// Elsewhere only: this one is busy, or had its time.
+    /// Retry only at another backend, for example after a rate limit or a timeout.
     Elsewhere,
-    /// Elsewhere, or here a moment later.
+    /// Retry at another backend, or at the same one after a backoff.
     Anywhere,
 }
 
-/// Tries candidates in the plan's order until one responds: with its first output, if the response is a stream.
+/// Tries candidates in the plan's order until one responds. For a stream, waits for the first output.
 pub(crate) async fn first_output(
     mut failover: Failover<'_>,
     admission: &mut Admission,
@@ -208,7 +203,7 @@ impl From<Did> for Work {
     }
 }
 
-/// One try of one candidate.
+/// One attempt at one candidate backend.
 struct Attempt<'a> {
     gateway: &'a Gateway,
     plan: &'a Plan,
@@ -216,18 +211,18 @@ struct Attempt<'a> {
     endpoint: ApiEndpoint,
     failover: &'a Failover<'a>,
     index: usize,
-    /// The model that the backend is asked for.
+    /// The model name that is sent to the backend.
     model: &'a str,
     deadline: Option<Instant>,
     request_id: &'a str,
-    /// The id that the upstream gave to the first call that it answered.
+    /// The request ID in the backend's first response.
     answered_as: OnceLock<Box<str>>,
-    /// Calls beyond the first, since a key was turned away.
+    /// The number of extra calls made with other API keys.
     further_keys: AtomicU32,
 }
 
 impl Attempt<'_> {
-    /// By one call, but for batches that are too large for one.
+    /// Makes one upstream call, or several if a batch is too large for one.
     async fn carry_out(&self, manner: Manner) -> Result<Reply, Failed> {
         let (endpoint, body) = (self.endpoint, &self.accepted.body);
         if endpoint.only_counts() {
@@ -241,7 +236,7 @@ impl Attempt<'_> {
         }
     }
 
-    /// Calls it, with one key after the other where it has several.
+    /// Calls the backend, and retries with its other API keys while keys are rejected or rate limited.
     async fn ask(&self, body: &Bytes, manner: Manner) -> Result<Reply, Failed> {
         let mut answered = self.ask_with_a_key(body, manner).await;
         for _ in 1..MOST_KEYS {
@@ -258,11 +253,11 @@ impl Attempt<'_> {
         answered
     }
 
-    /// Those who imitate OpenAI know less than it does, and nothing tells but a try: what an upstream refuses of what is
-    /// added here it is not asked with again, and one without a path is asked as a chat.
+    /// Retries without the added fields that the backend rejects, and remembers them for later requests.
+    /// OpenAI-compatible servers support only part of the API, and only a request reveals which part.
     async fn ask_with_a_key(&self, body: &Bytes, manner: Manner) -> Result<Reply, Failed> {
         let upstream = self.plan.config.upstream(self.candidate());
-        let upstream = upstream.ok_or_else(|| self.unreachable("it is not usable"))?;
+        let upstream = upstream.ok_or_else(|| self.unreachable("its configuration is invalid"))?;
         let mut answered = self.ask_as_known(upstream, body, manner).await;
         for _ in 0..MOST_UNWANTED {
             let Err(Failed { unwanted, .. }) = &answered else { break };
@@ -275,6 +270,7 @@ impl Attempt<'_> {
         answered
     }
 
+    /// Falls back to Chat Completions if the backend does not serve the requested API path.
     async fn ask_as_known(&self, upstream: &Upstream, body: &Bytes, manner: Manner) -> Result<Reply, Failed> {
         let candidate = self.candidate();
         let manner = Manner { refuses: upstream.learned.refuses(), ..manner };
@@ -283,7 +279,7 @@ impl Attempt<'_> {
             let source = Source { accepted: self.accepted, endpoint: self.endpoint, body };
             let prepared = translate::prepare(source, &self.plan.rule, candidate, manner);
             prepared.map_err(|refusal| {
-                // Another backend may have the feature that this one lacks.
+                // Another backend may support the feature that this one lacks.
                 let again = if matches!(refusal, Refusal::Untranslatable(_)) {
                     Again::Elsewhere
                 } else {
@@ -306,7 +302,7 @@ impl Attempt<'_> {
                 upstream.has_chat_only(self.gateway.elapsed_ms());
                 Ok(reply)
             }
-            // It is the model that is not known, or whoever answers is no model server at all.
+            // Either the model is unknown, or the backend is not a model server.
             Err(failed) if failed.knows_no_such_path() => answered,
             Err(failed) => Err(failed),
         }
@@ -345,18 +341,18 @@ impl Attempt<'_> {
         } else if status.is_client_error() || status.is_server_error() {
             Err(self.refused(response, &call, &prepared).await)
         } else {
-            // A client that followed it would go around the gateway.
-            Err(self.broken(&endpoint.breaker, &format!("it answered {status}; redirects are not followed")))
+            // A client that followed the redirect would bypass the gateway.
+            Err(self.broken(&endpoint.breaker, &format!("status {status}; redirects are not followed")))
         }
     }
 
-    /// Until the head of an answer is here.
+    /// Authenticates and sends the request, and waits for the response headers.
     async fn send(
         &self,
         (upstream, endpoint): (&Upstream, &Endpoint),
         mut outgoing: Outgoing<'_>,
     ) -> Result<Sent, Failed> {
-        let uri = endpoint.uri(outgoing.path).map_err(|_| self.unreachable("its address makes no URI"))?;
+        let uri = endpoint.uri(outgoing.path).map_err(|_| self.unreachable("its URI is invalid"))?;
         let proof = self.prove((upstream, endpoint), &uri, &mut outgoing).await?;
         let was_sent = Arc::default();
         let mut request = Request::new(UpstreamBody::noting(outgoing.body, &was_sent));
@@ -381,7 +377,7 @@ impl Attempt<'_> {
                 let refusal = Refusal::Upstream { status, headers: Box::default(), body };
                 Failed::with(refusal, Again::Elsewhere)
             }
-            NoWay::Silent => self.unreachable("its endpoint picker does not answer"),
+            NoWay::Silent => self.unreachable("its endpoint picker is unavailable"),
             NoWay::NoneReady => self.unreachable("none of its endpoints is ready"),
         }
     }
@@ -390,7 +386,7 @@ impl Attempt<'_> {
         &self.plan.rule.candidates[self.index]
     }
 
-    /// How long this attempt may wait for the upstream's next sign of life.
+    /// How long this attempt may wait for the next data from the backend.
     fn limit(&self) -> Option<Duration> {
         let rule = &self.plan.rule;
         let left = self.deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));
@@ -398,8 +394,8 @@ impl Attempt<'_> {
         [left, rule.attempt_timeout, idle].into_iter().flatten().min()
     }
 
-    /// A shorter wait for headers, if they are not delayed by generation. The last backend gets the full time: some send no
-    /// headers until the model has finished thinking.
+    /// A shorter timeout for response headers that are not delayed by generation. It does not apply to the last
+    /// backend, because some backends send no headers until the model has finished reasoning.
     fn headers_timeout(&self) -> Option<Duration> {
         let (endpoint, peek) = (self.endpoint, &self.accepted.peek);
         let is_quick = peek.stream
@@ -426,7 +422,7 @@ impl Attempt<'_> {
     }
 
     fn broken(&self, breaker: &Breaker, reason: &str) -> Failed {
-        // One that counts in its own way may answer well.
+        // A backend with a nonstandard token counting API may still serve other requests correctly.
         if !self.endpoint.only_counts() {
             breaker.failed(self.gateway.elapsed_ms());
         }
@@ -452,18 +448,18 @@ impl Failed {
         Self { refusal, spent: None, did: Did::Nothing, unwanted: Additions::NONE, again, response: None }
     }
 
-    /// The upstream may have been at it, if it had it.
+    /// Marks the attempt as started if the request was sent.
     fn at_work(self, was_sent: &AtomicBool) -> Self {
         let did = if was_sent.load(Ordering::Relaxed) { Did::Work } else { Did::Nothing };
         Self { did, ..self }
     }
 
-    /// The upstream had begun to answer.
+    /// Marks the attempt as started, because the backend had begun to respond.
     fn half_way(self) -> Self {
         Self { did: Did::Work, ..self }
     }
 
-    /// The words of servers for a path that they do not have.
+    /// Whether the status is one that servers return for an unknown path.
     fn knows_no_such_path(&self) -> bool {
         matches!(&self.refusal, Refusal::Upstream { status, .. } if matches!(status.as_u16(), 404 | 405 | 501))
     }

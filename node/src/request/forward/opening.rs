@@ -1,7 +1,7 @@
-//! A stream between its first bytes and its first output.
+//! Handles a stream between its first bytes and its first output.
 //!
-//! Providers open a stream (`response.created`, `message_start`) and may report an overload in the next event. The opening
-//! events are therefore held back, so that a fallback can start the stream anew.
+//! Providers open a stream (`response.created`, `message_start`) and may report an overload in the next event. The
+//! opening events are therefore held back, so that a fallback can restart the stream.
 
 use std::future::poll_fn;
 use std::task::Poll;
@@ -16,9 +16,9 @@ use crate::request::admit::Admission;
 use crate::request::settle;
 use crate::request::stream::patience::Patience;
 
-/// After this long the client gets its response headers; without a fallback, the opening events too.
+/// After this delay the client receives the response headers and, if there is no fallback, the opening events.
 const GRACE: Duration = Duration::from_secs(1);
-/// The max size of the events that are held back. Those of the Responses API repeat the instructions and tools.
+/// The max size of the held-back events. In the Responses API they repeat the instructions and tools.
 const MAX_HELD_BYTES: usize = 4 * 1024 * 1024;
 
 enum Wake {
@@ -42,7 +42,7 @@ impl Attempt<'_> {
         let mut timeout = Patience::new(*deadline, *idle, now);
         let mut grace = Patience::new(Some(now + GRACE), None, now);
         let mut held_bytes: usize = held.iter().map(Bytes::len).sum();
-        // A background response outlives its stream, and the client needs its id at once.
+        // A background response outlives its stream, so the client needs its ID immediately.
         while is_opening(reading.seen()) && held_bytes <= MAX_HELD_BYTES && !self.accepted.peek.background {
             let seen = reading.seen();
             admission.reported(seen);
@@ -84,7 +84,7 @@ impl Attempt<'_> {
             return Ok(reply);
         };
         let failed = self.error_event(breaker, taken.key.as_ref(), error);
-        // An error is free, unless the provider reports usage with it.
+        // An error is not charged, unless the provider reports usage with it.
         admission.reported(seen);
         let is_billed = seen.complete && seen.usage.is_some_and(|usage| usage.total > 0);
         let failed = if is_billed { failed.half_way() } else { failed };

@@ -1,12 +1,12 @@
-//! A batch that is more than the upstream takes at once goes there in parts, a few at a time, and comes back as one answer.
-//! Where one fails, all of it goes to the next candidate; what the others took is charged.
+//! Splits a batch that exceeds the backend's limit into parts, sends a few at a time, and joins the responses. If a
+//! part fails, the entire batch fails over to the next candidate, and the successful parts are still charged.
 
 use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use http::{HeaderValue, header};
 use http_body_util::{BodyExt, Limited};
-use tollgate_api::exchange::{self, Reply as Reading};
+use tollgate_api::exchange;
 use tollgate_ratelimit::Usage;
 
 use super::{Again, Attempt, COLLECT_LIMIT, Content, Failed, Reply, within};
@@ -14,15 +14,15 @@ use crate::request::meter;
 use crate::request::refusal::Refusal;
 use crate::request::translate::Manner;
 
-/// Enough to hide the time that a call takes, and little enough not to trip a provider's limits.
+/// High enough to hide the latency of a call, and low enough to stay within a provider's rate limits.
 const AT_ONCE: usize = 8;
-/// Of all answers together: the longest vectors of as many texts as a client may send.
+/// The max total size of all responses. It fits the largest embeddings for the largest allowed batch.
 const JOINED_LIMIT: usize = 4 * COLLECT_LIMIT;
 
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
 
 impl Attempt<'_> {
-    /// After a failure no further part is sent, but those that are on their way are heard to their end: they cost.
+    /// After a failure no more parts are sent. In-flight parts are read to the end, because they must be charged.
     pub(super) async fn in_parts(&self, parts: &[Bytes]) -> Result<Reply, Failed> {
         let ask = |(index, part)| async move { (index, self.whole(part).await) };
         let mut waiting = parts.iter().enumerate();
@@ -42,7 +42,7 @@ impl Attempt<'_> {
                 }
             }
             if length > JOINED_LIMIT {
-                failure.get_or_insert_with(|| self.unjoined("its answers are too long to be joined"));
+                failure.get_or_insert_with(|| self.unjoined("the joined response is too large"));
             }
             if failure.is_none() {
                 running.extend(waiting.next().map(ask));
@@ -56,16 +56,16 @@ impl Attempt<'_> {
             });
             return Err(Failed { spent: spent.reduce(Usage::plus).map(Box::new), ..failed });
         }
-        let answers: Vec<(Reading, Bytes)> = answers.into_iter().map(|(_, answer)| answer).collect();
+        let answers: Vec<(exchange::Reply, Bytes)> = answers.into_iter().map(|(_, answer)| answer).collect();
         let (reading, body) = exchange::join(&answers).map_err(|error| self.unjoined(&error.message))?;
         let (status, mut headers, deadline, idle) =
-            first.ok_or_else(|| self.unjoined("there was nothing to ask"))?;
+            first.ok_or_else(|| self.unjoined("the batch is empty"))?;
         headers.insert(header::CONTENT_TYPE, JSON);
         let content = Content::Whole(vec![body]);
         Ok(Reply { status, headers, reading, content, deadline, idle, cut_by: None, taken: None })
     }
 
-    /// One part's answer, read to its end.
+    /// Sends one part and reads its complete response.
     async fn whole(&self, part: &Bytes) -> Result<(Reply, Bytes), Failed> {
         let mut reply = self.ask(part, Manner::default()).await?;
         let (mut ready, rest) = match std::mem::replace(&mut reply.content, Content::Whole(Vec::new())) {
@@ -74,7 +74,7 @@ impl Attempt<'_> {
         };
         if let Some(rest) = rest {
             let collected = within(self.limit(), Limited::new(rest, COLLECT_LIMIT).collect()).await;
-            let whole = collected.and_then(Result::ok).ok_or_else(|| self.unjoined("an answer broke off"))?;
+            let whole = collected.and_then(Result::ok).ok_or_else(|| self.unjoined("a body is incomplete"))?;
             let read = reply.reading.feed(whole.to_bytes(), &mut ready);
             read.and_then(|()| reply.reading.finish(&mut ready))
                 .map_err(|error| self.unjoined(&error.message))?;

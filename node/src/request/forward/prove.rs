@@ -1,5 +1,5 @@
-//! What an attempt shows its upstream, and what a no of the upstream says of that: then not the request is at fault, but a
-//! credential of the gateway's, and another key or another backend may do better.
+//! Authenticates the gateway to a backend, and handles rejected credentials. A rejected gateway credential is not the
+//! client's fault, and another key or backend may succeed.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,22 +18,22 @@ use super::{Again, Attempt, Failed, milliseconds, within};
 use crate::request::refusal::Refusal;
 use crate::request::translate::Outgoing;
 
-/// A key that is not known, or whose account has nothing left, is left alone for this long while others can serve.
+/// How long a key that is invalid or out of credit is skipped while other keys are available.
 const DENIED_PAUSE: Duration = Duration::from_secs(30);
 
-/// Stands where a secret stood.
+/// Replaces a secret in an error body.
 const REDACTED: &str = "REDACTED";
 
-/// An upstream that is being called.
+/// The target and credential of one upstream call.
 pub(super) struct Call<'u> {
     pub(super) upstream: &'u Upstream,
     pub(super) endpoint: &'u Endpoint,
     pub(super) proof: Proof,
 }
 
-/// What it is shown.
+/// The credential that is sent to the backend.
 pub(super) enum Proof {
-    /// Nothing, or what the caller brought.
+    /// No credential, or one that the client supplied.
     NotOurs,
     Key(InUse),
     Token(Token),
@@ -41,12 +41,11 @@ pub(super) enum Proof {
 }
 
 impl Proof {
-    /// Whether it is the gateway's own.
     fn is_ours(&self) -> bool {
         !matches!(self, Self::NotOurs)
     }
 
-    /// Takes out of an upstream's words what was shown to it: some quote the key that they refuse.
+    /// Removes the secret from an error body. Some backends quote the key that they reject.
     pub(super) fn hidden_in(&self, body: Bytes) -> Bytes {
         let secret = match self {
             Self::Key(key) => key.expose(),
@@ -72,7 +71,7 @@ impl Proof {
 }
 
 impl Attempt<'_> {
-    /// Puts into the request, which is all there but for that, what its upstream wants to see.
+    /// Adds the backend's credential to the request. The request must be otherwise complete, because it may be signed.
     pub(super) async fn prove(
         &self,
         (upstream, endpoint): (&Upstream, &Endpoint),
@@ -96,17 +95,17 @@ impl Attempt<'_> {
             return Ok(Proof::NotOurs);
         };
         credentials::show(backend, key.expose(), &mut outgoing.headers)
-            .map_err(|_| self.unreachable("its key can't stand in a header"))?;
+            .map_err(|_| self.unreachable("its API key is not a valid header value"))?;
         Ok(Proof::Key(key))
     }
 
-    /// The token of the account that the backend is called as.
+    /// Returns the current access token for the backend.
     async fn token(&self, tokens: &Tokens, endpoint: &Endpoint) -> Result<Token, Failed> {
         let token = within(self.limit(), tokens.current()).await.ok_or_else(|| self.timed_out(endpoint))?;
         token.map_err(|reason| {
             let backend = self.backend();
-            tracing::warn!(%backend, %reason, "no access token to call it with");
-            let refusal = Refusal::Unreachable { backend, reason: "there is no valid access token for it" };
+            tracing::warn!(%backend, %reason, "cannot get an access token for the backend");
+            let refusal = Refusal::Unreachable { backend, reason: "no valid access token is available" };
             Failed::with(refusal, Again::Elsewhere)
         })
     }
@@ -115,16 +114,16 @@ impl Attempt<'_> {
         let Outgoing { headers, body, own_keys, .. } = outgoing;
         let unsigned = Unsigned { method: &Method::POST, uri, body, at: clock::now() };
         let keys = signer.sign(&unsigned, *own_keys, headers).await.map_err(|error| {
-            tracing::debug!(backend = %self.candidate().backend.name, %error, "not signed");
-            let reason = "its credentials cannot be had";
+            tracing::debug!(backend = %self.candidate().backend.name, %error, "cannot sign the request");
+            let reason = "AWS request signing failed";
             let refusal = Refusal::Unreachable { backend: self.backend(), reason };
             Failed::with(refusal, Again::Elsewhere)
         })?;
         Ok(keys.map_or(Proof::NotOurs, Proof::Signature))
     }
 
-    /// What the client hears of a no. That a credential of the gateway's is not taken is not the client's fault, who would look
-    /// for it in its own key.
+    /// Converts an error response into the client's error. A 401 for a gateway credential is not passed through,
+    /// because the client would conclude that its own key is invalid.
     pub(super) fn told(
         &self,
         call: &Call<'_>,
@@ -137,7 +136,7 @@ impl Attempt<'_> {
         Refusal::Upstream { status, headers: Box::new(headers), body }
     }
 
-    /// What to try after this status, if what was shown is the reason for it. `pause` is what the upstream asked for.
+    /// If `status` means that the credential was rejected, records that and returns the retry decision.
     pub(super) fn turned_away(
         &self,
         call: &Call<'_>,
@@ -150,7 +149,7 @@ impl Attempt<'_> {
             Proof::Key(key) => {
                 let keys = call.upstream.proof.keys.as_ref().filter(|_| is_denied)?;
                 let (backend, number) = (self.backend(), key.number());
-                tracing::warn!(%backend, key = number, %status, "an API key was turned away");
+                tracing::warn!(%backend, key = number, %status, "the backend rejected an API key");
                 let now_ms = self.gateway.elapsed_ms();
                 key.turned_away(now_ms, milliseconds(pause.unwrap_or(DENIED_PAUSE)));
                 Some(if keys.all_rest(self.model, now_ms) { Again::Elsewhere } else { Again::WithAnotherKey })

@@ -1,4 +1,5 @@
-//! Forwards a request that an HTTPRoute matched, with any method and body, unchanged but for the route's filters.
+//! Forwards a request that matched an HTTPRoute. Any method and body is accepted, and only the route's filters change
+//! the request.
 
 use std::time::{Duration, Instant};
 
@@ -20,7 +21,7 @@ use crate::request::translate::hop;
 use crate::telemetry::context::Trail;
 
 const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
-/// How long an upstream may be silent, before or during its response.
+/// The max time without data from the upstream, before or during its response.
 const IDLE_TIMEOUT: Duration = Duration::from_mins(10);
 
 /// A request and the HTTPRoute rule that it matched.
@@ -91,7 +92,8 @@ impl Proxy<'_> {
         if backend.endpoints.is_empty() && backend.picking == Picking::InTurn {
             return Err(no_endpoint());
         }
-        let upstream = plan.config.upstream(candidate).ok_or_else(|| unreachable("it is not usable"))?;
+        let upstream =
+            plan.config.upstream(candidate).ok_or_else(|| unreachable("its configuration is invalid"))?;
         // A pool's endpoint is chosen by the prompt, so the body is buffered.
         let (mut buffered, _memory) = match body.take_if(|_| upstream.is_pool()) {
             Some(body) => {
@@ -105,14 +107,14 @@ impl Proxy<'_> {
         let letter = Letter { model: "", method, path: &path, headers: &mut headers, body: &mut buffered };
         let mut ways = Ways::find(upstream, gateway.elapsed_ms(), letter).await.map_err(|why| match why {
             NoWay::Refused { status, body } => Refusal::Upstream { status, headers: Box::default(), body },
-            NoWay::Silent => unreachable("its endpoint picker does not answer"),
+            NoWay::Silent => unreachable("its endpoint picker is unavailable"),
             NoWay::NoneReady => no_endpoint(),
         })?;
         let endpoint = ways.next().ok_or_else(|| unreachable("it has no address"))?;
         let mut request =
             Request::new(body.map_or_else(|| buffered.into(), |unread| UpstreamBody::Flowing(unread.body)));
         *request.method_mut() = method.clone();
-        *request.uri_mut() = endpoint.uri(&path).map_err(|_| unreachable("its address makes no URI"))?;
+        *request.uri_mut() = endpoint.uri(&path).map_err(|_| unreachable("its URI is invalid"))?;
         *request.headers_mut() = headers;
 
         let timeouts = [plan.rule.attempt_timeout, plan.rule.request_timeout];
@@ -126,7 +128,7 @@ impl Proxy<'_> {
     }
 }
 
-/// The client's headers, but for those that end here, and where it came from.
+/// Returns the client's end-to-end headers, with the client's address appended to `X-Forwarded-For`.
 fn forwarded(accepted: &Accepted) -> HeaderMap {
     let mut headers = HeaderMap::with_capacity(accepted.headers.len() + 1);
     for (name, value) in hop::end_to_end(&accepted.headers) {
@@ -150,12 +152,12 @@ fn path(uri: &Uri, change: Option<&PathChange>, prefix: usize) -> String {
     }
 }
 
-/// Sends the client to another place.
+/// Builds the response for a `RequestRedirect` filter.
 fn elsewhere(redirect: &Redirect, accepted: &Accepted, prefix: usize) -> Response<Unmetered> {
     let Redirect { scheme, host, port, path: change, status } = redirect;
     let path = path(&accepted.uri, change.as_ref(), prefix);
     let Entrance { port: came_by, protocol, is_own } = accepted.entrance;
-    // The node's own address may stand behind another port.
+    // The node's own address may be behind a port mapping, so its port is not used in the redirect.
     let own_port = Some(came_by).filter(|_| scheme.is_none() && !is_own);
     let host = host.as_deref().unwrap_or(&accepted.host);
     let scheme = scheme.as_deref().unwrap_or(if protocol == Protocol::Https { "https" } else { "http" });

@@ -1,5 +1,5 @@
-//! The upstream call that all kinds of request share. The response body owns the connection's stream permit, so that
-//! an HTTP/2 connection is not given more streams than its server allows.
+//! Sends an upstream request, for all request kinds. The response body owns the stream permit, so that an HTTP/2
+//! connection never gets more streams than its server allows.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -55,7 +55,7 @@ pub(crate) fn start(
 }
 
 impl SendError {
-    /// The error for the client. The cause, which can name addresses, goes only to the log.
+    /// Returns the error for the client. The underlying cause is only logged, because it can contain addresses.
     pub(crate) fn into_refusal(self, backend: String) -> Refusal {
         let error = match self {
             Self::Connection(error) => error,

@@ -1,5 +1,5 @@
-//! What concerns all servers of a route: greeting, lists, notices. One that fails or is silent is left out, and never holds up the
-//! others.
+//! MCP operations that fan out to all servers of a route: initialization, lists, notifications and event streams. A
+//! server that fails or times out is skipped, so that it cannot block the others.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,12 +22,12 @@ use crate::request::refusal::Refusal;
 use crate::request::stream::relay::Unmetered;
 use crate::telemetry::context::Trail;
 
-/// Of what a client says that it can do, if a session's id has to carry it.
+/// The max size of the client capabilities that are stored in a session ID.
 const LONGEST_CAPABILITIES: usize = 2_048;
-/// Pages of one server's list that are read for one answer.
+/// The max number of pages read from one server for one list response.
 const MOST_PAGES: usize = 100;
 
-/// What is counted of what both sides say that they can do.
+/// The client and server capabilities that are counted in metrics.
 const CAPABILITIES: [&str; 10] = [
     "completions",
     "elicitation",
@@ -41,32 +41,31 @@ const CAPABILITIES: [&str; 10] = [
     "tools",
 ];
 
-/// Why a server's part of a list is missing.
+/// The reason that one server's list could not be fetched.
 enum Missing {
-    /// It knows the session no more.
     Session,
     Refused(Refusal),
     Error(Message),
 }
 
 impl Visit<'_> {
-    /// Greets all servers, and binds their sessions together.
+    /// Initializes all servers and combines their sessions into one client session.
     pub(super) async fn initialize(
         &self,
         request: &Message,
         trail: &mut Trail,
     ) -> Result<Response<Unmetered>, Refusal> {
         let served = self.allowed(request);
-        let greeted = join_all(served.iter().map(|place| self.greet(*place, request))).await;
+        let outcomes = join_all(served.iter().map(|place| self.greet(*place, request))).await;
         let (mut legs, mut told, mut failed) = (Vec::new(), Vec::new(), None);
-        for (place, greeted) in served.iter().zip(greeted) {
+        for (place, greeted) in served.iter().zip(outcomes) {
             match greeted {
                 Ok((leg, result)) => {
                     legs.push(leg);
                     told.push((self.route.servers[*place].name.as_str(), result));
                 }
                 Err(unmet) => {
-                    tracing::warn!(server = %self.route.servers[*place].name, ?unmet, "a server of tools is left out");
+                    tracing::warn!(server = %self.route.servers[*place].name, unmet = ?unmet, "skipping an MCP server that failed to initialize");
                     failed.get_or_insert(unmet);
                 }
             }
@@ -86,8 +85,8 @@ impl Visit<'_> {
         };
         if let Some(said) = &mut trail.tools {
             let sides = [("client", request.params()), ("server", result.clone())];
-            let names = sides.iter().flat_map(|(side, told)| {
-                let all = told.object("capabilities").unwrap_or_default();
+            let names = sides.iter().flat_map(|(side, fields)| {
+                let all = fields.object("capabilities").unwrap_or_default();
                 CAPABILITIES
                     .into_iter()
                     .filter(move |name| all.get(name).is_some())
@@ -98,41 +97,41 @@ impl Visit<'_> {
         let mut response = json_response(StatusCode::OK, Message::result(&id, &result));
         if has_sessions || !self.namings[0].is_plain {
             let capabilities = request.params().get("capabilities").map(ToString::to_string);
-            // A longer one would not fit into every header.
+            // Larger capabilities could make the session ID exceed header size limits.
             let capabilities =
                 capabilities.filter(|text| text.len() <= LONGEST_CAPABILITIES).unwrap_or_default();
             let session = Session { subject: self.client.subject.clone(), legs, capabilities };
             let id = self.gateway.mcp.vault.seal(&self.route.name.to_string(), &session);
-            let id = HeaderValue::from_str(&id).expect("base64 fits a header");
+            let id = HeaderValue::from_str(&id).expect("base64 is a valid header value");
             response.headers_mut().insert(SESSION, id);
         }
         Ok(response)
     }
 
-    /// What all servers are, for a client without a session.
+    /// Handles `server/discover` for a stateless client by merging the results of all servers.
     pub(super) async fn describe(&self, request: &Message) -> Result<Response<Unmetered>, Refusal> {
         let served = self.allowed(request);
         let one = async |place: usize| match self.discover(place).await {
-            Ok(Some(told)) => Ok(told),
-            Ok(None) => self.meet(place).await.map(|(_, told)| told),
+            Ok(Some(info)) => Ok(info),
+            Ok(None) => self.meet(place).await.map(|(_, info)| info),
             Err(refusal) => Err(Unmet::Refused(refusal)),
         };
         let told = join_all(served.iter().map(|place| one(*place))).await;
         let told = served
             .iter()
             .zip(told)
-            .filter_map(|(place, told)| Some((self.route.servers[*place].name.as_str(), told.ok()?)));
+            .filter_map(|(place, info)| Some((self.route.servers[*place].name.as_str(), info.ok()?)));
         let told: Vec<(&str, Fields)> = told.collect();
         if told.is_empty() {
             return Err(self.nobody());
         }
         let versions: Vec<String> =
-            [STATELESS].iter().chain(&WITH_SESSIONS).map(|one| (*one).to_owned()).collect();
+            [STATELESS].iter().chain(&WITH_SESSIONS).map(|version| (*version).to_owned()).collect();
         let result = discovered(&versions, &told);
         Ok(json_response(StatusCode::OK, Message::result(&id_of(request), &result)))
     }
 
-    /// One list of all that the servers have, as far as this client may see it.
+    /// Merges the lists of all servers, filtered to the entries that this client may see.
     pub(super) async fn list(&self, request: &Message) -> Result<Response<Unmetered>, Refusal> {
         let served = self.allowed(request);
         let lists = &self.gateway.mcp.lists;
@@ -142,7 +141,7 @@ impl Visit<'_> {
             if lists.is_silent(&key) && !is_alone {
                 return Err(Missing::Refused(Refusal::Unreachable {
                     backend: self.backend(place),
-                    reason: "it is silent",
+                    reason: "it timed out recently",
                 }));
             }
             let pages = tokio::time::timeout(FOR_ALL, self.pages(place, request)).await;
@@ -161,7 +160,7 @@ impl Visit<'_> {
                 Ok(page) => pages.push(page),
                 Err(Missing::Session) if self.leg(*place).is_some() => return Err(ended()),
                 Err(missing) => {
-                    tracing::warn!(server = %self.route.servers[*place].name, "a list is without what this server has");
+                    tracing::warn!(server = %self.route.servers[*place].name, "skipping an MCP server whose list is unavailable");
                     failed.get_or_insert(missing);
                 }
             }
@@ -177,7 +176,7 @@ impl Visit<'_> {
         Ok(json_response(StatusCode::OK, Message::result(&id_of(request), &result)))
     }
 
-    /// What one server has: all of it, or, where it is the only one, the page that the client asks for.
+    /// Returns one server's complete list or, if it is the route's only server, the page that the client requested.
     async fn pages(&self, place: usize, request: &Message) -> Result<Page, Missing> {
         let (method, lists, server) = (request.method(), &self.gateway.mcp.lists, self.key(place));
         let is_whole = request.params().get("cursor").is_none();
@@ -205,7 +204,7 @@ impl Visit<'_> {
         Ok(all)
     }
 
-    /// A server's answers, a page each. None: it has nothing of this kind.
+    /// Fetches a server's list, one result per page. With several servers, one that lacks the method has no pages.
     async fn results(&self, place: usize, request: &Message) -> Result<Vec<Fields>, Missing> {
         let leg = self.speaking(place).await.map_err(Missing::Refused)?;
         let is_alone = self.namings.len() == 1;
@@ -240,7 +239,7 @@ impl Visit<'_> {
         Ok(results)
     }
 
-    /// Tells all servers the same.
+    /// Sends a message to every server that has a session with this client.
     pub(super) async fn tell_all(&self, message: &Message) -> Result<(), Refusal> {
         let tell = async |place: usize| {
             let leg = self.leg(place).filter(|leg| !leg.is_stateless())?;
@@ -251,13 +250,13 @@ impl Visit<'_> {
         if told.contains(&Some(StatusCode::NOT_FOUND)) { Err(ended()) } else { Ok(()) }
     }
 
-    /// Ends all sessions.
+    /// Ends the client's session on every server.
     pub(super) async fn end(&self) -> Response<Unmetered> {
         let end = async |place: usize| {
             if self.leg(place).is_some_and(|leg| leg.id.is_some()) {
                 let letter = self.bare_letter(place, Method::DELETE, (self.leg(place), None));
                 if let Err(refusal) = self.send(place, letter, Duration::from_secs(2)).await {
-                    tracing::debug!(?refusal, "a server did not hear of the end of a session");
+                    tracing::debug!(?refusal, "cannot end the session on an MCP server");
                 }
             }
         };
@@ -265,7 +264,7 @@ impl Visit<'_> {
         bare(StatusCode::NO_CONTENT)
     }
 
-    /// What servers say of their own accord, in one stream.
+    /// Handles GET: merges the server-initiated messages of all servers into one SSE stream.
     pub(super) async fn listen(&self, trail: &mut Trail) -> Result<Response<Unmetered>, Refusal> {
         let marks = text(&self.accepted.headers, "last-event-id").and_then(Marks::read).unwrap_or_default();
         let mut sources = Vec::new();
@@ -293,7 +292,7 @@ impl Visit<'_> {
         self.stream(sources, marks, Vec::new(), trail)
     }
 
-    /// The same for a client without a session, which says what it wants to hear.
+    /// Handles `subscriptions/listen`, the stateless equivalent of GET, in which the client selects its notifications.
     pub(super) async fn subscribe(
         &self,
         request: &Message,
@@ -308,7 +307,7 @@ impl Visit<'_> {
             if let Some(uris) = wanted.list("resourceSubscriptions") {
                 let own = uris.iter().filter_map(|uri| {
                     let uri = Subject::Resource(serde_json::from_str(uri.get()).ok()?);
-                    self.namings[place].inner(&uri).map(|own| own.text().to_owned())
+                    self.namings[place].inner(&uri).map(|subject| subject.text().to_owned())
                 });
                 notifications.set("resourceSubscriptions", &own.collect::<Vec<_>>());
             }
@@ -334,14 +333,14 @@ impl Visit<'_> {
         self.stream(sources, Marks::default(), ready, trail)
     }
 
-    /// Has a server with sessions tell of these resources.
+    /// Subscribes to the requested resources on a session-based server.
     async fn watch(&self, place: usize, leg: &Leg, notifications: &Fields) {
         for uri in notifications.list("resourceSubscriptions").unwrap_or_default() {
             let method = "resources/subscribe";
             let request = Message::request(1, method, &json!({"uri": uri}));
             let letter = self.letter(place, request, Some(leg), (method, None));
             if let Err(refusal) = self.send(place, letter, FOR_ALL).await {
-                tracing::debug!(?refusal, "a server does not tell of a resource");
+                tracing::debug!(?refusal, "cannot subscribe to an MCP resource");
             }
         }
     }
@@ -373,24 +372,25 @@ impl Visit<'_> {
         Ok(response)
     }
 
-    /// Why there is no server to ask.
+    /// The error for a request that has no server to go to.
     fn nobody(&self) -> Refusal {
         if self.route.servers.is_empty() {
             return Refusal::NoBackend { route: self.route.name.to_string() };
         }
         Refusal::McpForbidden {
-            message: "none of this route's servers is for you".to_owned(),
+            message: "not authorized to use any MCP server of this route".to_owned(),
             scopes: Vec::new(),
         }
     }
 
-    /// Those servers that the caller may ask for this.
+    /// The indexes of the servers to which the client may send this message.
     fn allowed(&self, message: &Message) -> Vec<usize> {
         self.served().into_iter().filter(|place| self.may(*place, message, None).is_ok()).collect()
     }
 }
 
-/// The oldest version of all who have sessions: what it lacks nobody may use.
+/// The oldest protocol version among the session-based servers, so that the client uses only features that all of them
+/// support.
 fn version(request: &Message, legs: &[Leg]) -> String {
     let spoken = legs.iter().filter(|leg| !leg.is_stateless()).filter_map(|leg| leg.version.clone()).min();
     let asked = request.params().text("protocolVersion");
@@ -398,7 +398,7 @@ fn version(request: &Message, legs: &[Leg]) -> String {
     spoken.or(asked).unwrap_or_else(|| WITH_SESSIONS[0].to_owned())
 }
 
-/// The client has to begin anew (Streamable HTTP, "Session management").
+/// The error that tells the client to start a new session (Streamable HTTP, "Session management").
 pub(super) fn ended() -> Refusal {
-    Fault::new(StatusCode::NOT_FOUND, -32_001, "Session not found: begin a new one").into()
+    Fault::new(StatusCode::NOT_FOUND, -32_001, "Session not found: start a new session").into()
 }

@@ -1,5 +1,7 @@
-//! What goes to a server, and its answer. A client's own credentials never do: only what the protocol wants, what the route names,
-//! and the gateway's key.
+//! Builds and sends requests to MCP servers, and reads their responses.
+//!
+//! Client credentials are not forwarded by default. A server receives only MCP and trace headers, the headers that the
+//! route lists, and the gateway's credential.
 
 use std::time::Duration;
 
@@ -23,11 +25,11 @@ use super::visit::{SESSION, VERSION, Visit};
 use crate::request::forward::send::{self, PermitBody};
 use crate::request::refusal::Refusal;
 
-/// What all servers are asked has to be answered by then: a silent one must not hold up the others.
+/// The timeout for requests that go to all servers, so that an unresponsive server cannot block the others.
 pub(super) const FOR_ALL: Duration = Duration::from_secs(10);
-/// A tool may take its time (as long as Envoy AI Gateway gives it).
+/// The timeout for a request to one server. Tools can be slow; Envoy AI Gateway uses the same value.
 pub(super) const FOR_ONE: Duration = Duration::from_mins(30);
-/// The largest answer that is held here: of servers whose names have to be told apart, and parts of lists.
+/// The max size of a buffered response: a list page, or a response whose names must be rewritten.
 const LARGEST: usize = 32 * 1024 * 1024;
 
 const BOTH: HeaderValue = HeaderValue::from_static("application/json, text/event-stream");
@@ -35,33 +37,33 @@ const JSON: HeaderValue = HeaderValue::from_static("application/json");
 const METHOD: HeaderName = HeaderName::from_static("mcp-method");
 const NAME: HeaderName = HeaderName::from_static("mcp-name");
 pub(super) const LAST_EVENT: HeaderName = HeaderName::from_static("last-event-id");
-/// The least important log messages that a client without a session wants.
+/// The `_meta` key for the lowest log level that a stateless client wants to receive.
 pub(super) const LOG_META: &str = "io.modelcontextprotocol/logLevel";
-/// A trace goes through the gateway (W3C Trace Context and Baggage).
+/// Trace headers that are forwarded (W3C Trace Context and Baggage).
 const TRACE: [HeaderName; 3] = [
     HeaderName::from_static("traceparent"),
     HeaderName::from_static("tracestate"),
     HeaderName::from_static("baggage"),
 ];
 
-/// What a server is sent.
+/// An HTTP request from the gateway to an MCP server.
 #[derive(Clone)]
 pub(super) struct Letter {
     pub(super) method: Method,
     pub(super) path: String,
     pub(super) headers: HeaderMap,
     pub(super) body: Bytes,
-    /// Where its session is.
+    /// The address of the endpoint that holds the session.
     pub(super) address: Option<String>,
 }
 
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
-/// What a message is about, as headers of the stateless protocol repeat it.
+/// A message's method and subject, which the stateless protocol repeats in `Mcp-Method` and `Mcp-Name`.
 pub(super) type About<'a> = (&'a str, Option<&'a Subject>);
 
 impl Visit<'_> {
-    /// A message for a server, which speaks as `leg` says; none: as the client does.
+    /// Builds a POST request in the protocol of `session` or, if that is `None`, in the client's protocol.
     pub(super) fn letter(&self, place: usize, body: Bytes, leg: Option<&Leg>, about: About<'_>) -> Letter {
         let mut headers = self.headers(place, leg);
         headers.insert(header::ACCEPT, BOTH);
@@ -78,7 +80,7 @@ impl Visit<'_> {
         self.addressed(place, Method::POST, headers, body, leg)
     }
 
-    /// A request without a message: for a server's own stream, or the end of a session.
+    /// Builds a request without a body: GET for the server's event stream, or DELETE to end a session.
     pub(super) fn bare_letter(
         &self,
         place: usize,
@@ -136,7 +138,7 @@ impl Visit<'_> {
         headers
     }
 
-    /// Sends it, and waits for the head of the answer.
+    /// Sends a request and waits for the response headers. Also returns the address of the endpoint that was used.
     pub(super) async fn send(
         &self,
         place: usize,
@@ -155,28 +157,28 @@ impl Visit<'_> {
         let response = response.map_err(|error| error.into_refusal(backend()))?;
         endpoint.breaker.succeeded();
         if response.status() == StatusCode::UNAUTHORIZED {
-            return Err(Refusal::NotTaken { backend: backend() }); // The gateway's key is meant, not the client's.
+            return Err(Refusal::NotTaken { backend: backend() }); // The gateway's key, not the client's.
         }
         Ok((response, address))
     }
 
-    /// With a token of the user who calls, if the server wants one.
+    /// Adds the user's access token, if the server is configured for OAuth token exchange.
     pub(super) async fn for_user(&self, place: usize, mut letter: Letter) -> Result<Letter, Refusal> {
         let Some(exchange) = &self.route.servers[place].exchange else { return Ok(letter) };
         let token = self.gateway.mcp.exchanged(exchange, &self.plan.caller.token).await;
         let value = token.and_then(|token| {
-            HeaderValue::try_from(format!("Bearer {token}")).map_err(|_| "no header can carry it".to_owned())
+            HeaderValue::try_from(format!("Bearer {token}")).map_err(|_| "invalid header value".to_owned())
         });
         let mut value = value.map_err(|error| {
-            tracing::warn!(server = %self.route.servers[place].name, %error, "no token is had for a user");
-            Refusal::Unreachable { backend: self.backend(place), reason: "no token is had for you there" }
+            tracing::warn!(server = %self.route.servers[place].name, %error, "OAuth token exchange failed");
+            Refusal::Unreachable { backend: self.backend(place), reason: "OAuth token exchange failed" }
         })?;
         value.set_sensitive(true);
         letter.headers.insert(header::AUTHORIZATION, value);
         Ok(letter)
     }
 
-    /// With a signature, if the server is one of Amazon's.
+    /// Signs the request with SigV4, if the server uses AWS authentication.
     async fn signed(
         &self,
         place: usize,
@@ -191,16 +193,16 @@ impl Visit<'_> {
         let body = Segments::from(body.clone());
         let unsigned = Unsigned { method: &method, uri: &uri, body: &body, at: clock::now() };
         if let Err(error) = signer.sign(&unsigned, None, request.headers_mut()).await {
-            tracing::warn!(server = %self.route.servers[place].name, %error, "not signed");
+            tracing::warn!(server = %self.route.servers[place].name, %error, "cannot sign the request");
             return Err(Refusal::Unreachable {
                 backend: self.backend(place),
-                reason: "its credentials cannot be had",
+                reason: "AWS request signing failed",
             });
         }
         Ok(request)
     }
 
-    /// An address of a server.
+    /// Selects an endpoint of a server, preferring the one at `address`.
     pub(super) fn endpoint(&self, place: usize, address: Option<&str>) -> Result<Endpoint, Refusal> {
         let candidate = &self.route.rules[place].candidates[0];
         let upstream = self.plan.config.upstream(candidate);
@@ -212,9 +214,9 @@ impl Visit<'_> {
 const EVENTS: HeaderValue = HeaderValue::from_static("text/event-stream");
 
 impl Letter {
-    /// For one address.
+    /// Builds the HTTP request for `endpoint`.
     pub(super) fn request(&self, endpoint: &Endpoint) -> Result<Request<UpstreamBody>, &'static str> {
-        let uri = endpoint.uri(&self.path).map_err(|_| "its address makes no URI")?;
+        let uri = endpoint.uri(&self.path).map_err(|_| "its URI is invalid")?;
         let mut request = Request::new(UpstreamBody::from(Segments::from(self.body.clone())));
         *request.method_mut() = self.method.clone();
         *request.uri_mut() = uri;
@@ -223,7 +225,6 @@ impl Letter {
     }
 }
 
-/// In place of whatever is there.
 fn set(headers: &mut HeaderMap, name: HeaderName, value: Option<HeaderValue>) {
     match value {
         Some(value) => drop(headers.insert(name, value)),
@@ -261,7 +262,7 @@ fn in_query(text: &str) -> String {
     percent_encoding::utf8_percent_encode(text, percent_encoding::NON_ALPHANUMERIC).to_string()
 }
 
-/// A name as a header of the protocol has it (MCP 2026-07-28, "Value encoding").
+/// Encodes text as an MCP header value (MCP 2026-07-28, "Value encoding").
 fn encoded(text: &str) -> Option<HeaderValue> {
     let is_plain = text.bytes().all(|byte| (b' '..=b'~').contains(&byte))
         && text.trim() == text
@@ -272,7 +273,7 @@ fn encoded(text: &str) -> Option<HeaderValue> {
 
 const ENCODED: &str = "=?base64?";
 
-/// What such a header says.
+/// Decodes an MCP header value.
 pub(super) fn decoded(value: &str) -> Option<String> {
     let inner = value.strip_prefix(ENCODED).and_then(|rest| rest.strip_suffix("?="));
     match inner {
@@ -281,19 +282,19 @@ pub(super) fn decoded(value: &str) -> Option<String> {
     }
 }
 
-/// Whether an answer is a stream of events.
+/// Whether a response is an SSE stream.
 pub(super) fn is_stream(headers: &HeaderMap) -> bool {
     let kind = headers.get(header::CONTENT_TYPE).and_then(|kind| kind.to_str().ok()).unwrap_or_default();
     kind.split(';').next().unwrap_or_default().trim().eq_ignore_ascii_case("text/event-stream")
 }
 
-/// The whole body of an answer.
+/// Reads a complete body of up to `MAX_RESPONSE_BYTES`.
 pub(super) async fn whole<B: Body<Data = Bytes, Error: Into<BoxError>>>(body: B) -> Result<Bytes, String> {
     let collected = Limited::new(body, LARGEST).collect().await;
     collected.map(http_body_util::Collected::to_bytes).map_err(|error| error.to_string())
 }
 
-/// The message that answers a request, whether it comes alone or in a stream.
+/// Reads the response to the request with this `id`, from a JSON body or an SSE stream.
 pub(super) async fn answer(response: Response<PermitBody>, id: &RawValue) -> Result<Message, String> {
     let (head, mut body) = response.into_parts();
     let is_it = |message: &Message| {
@@ -309,17 +310,17 @@ pub(super) async fn answer(response: Response<PermitBody>, id: &RawValue) -> Res
         let Ok(chunk) = frame.map_err(|error| error.to_string())?.into_data() else { continue };
         read += chunk.len();
         if read > LARGEST {
-            return Err(format!("its answer is larger than {LARGEST} bytes"));
+            return Err(format!("the response is larger than {LARGEST} bytes"));
         }
         let blocks = reader.feed(&chunk).map_err(|malformed| malformed.message)?;
         if let Some(found) = blocks.iter().filter_map(|block| Message::read(&block.data).ok()).find(is_it) {
             return Ok(found);
         }
     }
-    Err("its stream ended without an answer".to_owned())
+    Err("the stream ended without a response".to_owned())
 }
 
-/// What a stateless server is told of a client that has a session here.
+/// Adds the `_meta` fields that a stateless server requires in place of a session.
 pub(super) fn as_stateless(message: &mut Message, capabilities: &str) {
     use tollgate_api::mcp::{CAPABILITIES_META, CLIENT_META, VERSION_META};
     let mut params = message.params();
@@ -328,12 +329,12 @@ pub(super) fn as_stateless(message: &mut Message, capabilities: &str) {
     meta.set(CLIENT_META, &serde_json::json!({"name": "tollgate", "version": env!("CARGO_PKG_VERSION")}));
     let capabilities = serde_json::from_str(capabilities).unwrap_or_else(|_| serde_json::json!({}));
     meta.set(CAPABILITIES_META, &capabilities);
-    meta.set(LOG_META, "info"); // Who has a session hears of everything.
+    meta.set(LOG_META, "info"); // Session-based clients get logs without opting in.
     params.set("_meta", &meta);
     message.set_params(&params);
 }
 
-/// What a server with sessions is not told: it knows that already.
+/// Removes the stateless protocol's fields from a message for a session-based server.
 pub(super) fn as_in_a_session(message: &mut Message) {
     use tollgate_api::mcp::{CAPABILITIES_META, CLIENT_META, VERSION_META};
     message.edit_params(|params| {

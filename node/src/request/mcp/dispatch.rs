@@ -1,4 +1,4 @@
-//! The forward step for MCP: sends a request to one server, to all of them, or responds to it in the gateway.
+//! The forward step for MCP: sends a request to one server or to all servers, or handles it in the gateway.
 
 use http::{Method, Response, StatusCode};
 use tollgate_api::mcp::{Fault, Kind, LISTEN, Message, Naming, Relay, list_of};

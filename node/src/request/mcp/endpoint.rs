@@ -1,4 +1,4 @@
-//! The unauthenticated side of an MCP endpoint: OAuth metadata documents and the origin check.
+//! The checks and documents of an MCP endpoint that need no authentication: OAuth metadata and the `Origin` check.
 
 use std::net::IpAddr;
 
@@ -42,7 +42,7 @@ impl MetadataDocument {
     }
 }
 
-/// Refuses a browser request from another origin. Call it unless a CORS policy allows the origin.
+/// Refuses a cross-origin browser request. Call this unless a CORS policy allows the origin.
 pub(crate) fn check_origin(incoming: &Incoming) -> Result<(), Refusal> {
     if is_from_elsewhere(incoming) {
         return Err(
@@ -52,8 +52,8 @@ pub(crate) fn check_origin(incoming: &Incoming) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Whether a page calls that is not this server's own. A name that leads to this machine today proves nothing (DNS rebinding): a
-/// page that came from this machine says so by its address.
+/// Whether the request comes from a page of another origin. On a loopback connection, matching host names prove nothing
+/// (DNS rebinding), so both `Origin` and `Host` must be `localhost` or a loopback address.
 fn is_from_elsewhere(incoming: &Incoming) -> bool {
     let headers = incoming.request.headers();
     let Some(origin) = text(headers, "origin") else { return false };

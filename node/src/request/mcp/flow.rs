@@ -1,5 +1,5 @@
-//! Streams of servers on their way to one client, as they come: the answer to a call, or what several say of their own accord.
-//! Comments keep the connection alive where nobody says anything.
+//! The response body for an MCP client: relays one server's response, or merges the event streams of several servers.
+//! SSE comments keep an idle connection alive.
 
 use std::future::Future as _;
 use std::pin::Pin;
@@ -22,20 +22,20 @@ use crate::request::forward::send::{self, PermitBody};
 use crate::request::stream::relay::{self, NextFrame, Unmetered};
 use crate::telemetry::context::End;
 
-/// Proxies and load balancers give up on a silent connection after a minute or so.
+/// Proxies and load balancers typically close a connection that is idle for about a minute.
 const BEAT: Duration = Duration::from_secs(20);
-/// A server that closed its stream, or could not be reached, is asked again after this long.
+/// The delay before reconnecting to a server that closed its stream or was unreachable.
 const PAUSE: Duration = Duration::from_secs(5);
 
-/// See the file's purpose.
+/// Merges server streams into one response body.
 pub(crate) struct Flow {
     pub(super) sources: Vec<Source>,
     pub(super) marks: Marks,
-    /// What goes out next.
+    /// The bytes to send next.
     pub(super) ready: Vec<u8>,
-    /// None: it is no stream of events, and nothing may be added.
+    /// The keep-alive timer. `None` if the body is not an SSE stream, to which nothing may be added.
     pub(super) beat: Option<Pin<Box<Sleep>>>,
-    /// Who says that it has something else now is asked anew.
+    /// Invalidated when a server reports that a list has changed.
     pub(super) lists: Lists,
     pub(super) _permit: Option<OwnedSemaphorePermit>,
 }
@@ -43,43 +43,42 @@ pub(crate) struct Flow {
 /// One server's stream.
 pub(super) struct Source {
     place: usize,
-    /// What the server is known by.
+    /// The server's key in the list cache.
     server: String,
-    /// The last event that was heard.
+    /// Sent as `Last-Event-ID` when reconnecting.
     last_event: Option<String>,
     state: State,
-    /// None: its bytes go on as they are.
+    /// Rewrites messages for the client. `None` if the bytes are forwarded unchanged.
     relay: Option<Relay>,
-    /// How it is opened again when it ends.
+    /// The request that reopens the stream when it ends.
     again: Option<(Letter, Endpoint)>,
 }
 
 enum State {
-    /// It was asked for.
+    /// Waiting for the response headers.
     Opening(BoxFuture<'static, Result<Response<PermitBody>, ClientError>>),
     Open(PermitBody),
     Waiting(Pin<Box<Sleep>>),
-    /// Somebody here talks with the server, and says what the client hears.
+    /// Events come from an `InteractiveCall` task.
     Told(mpsc::Receiver<Vec<u8>>),
     Over,
 }
 
-/// What came of asking a source.
+/// The result of polling a source.
 enum Heard {
     Bytes(Frame<Bytes>),
-    /// It is in another state now.
     More,
     Over,
     BrokenOff,
 }
 
 impl Source {
-    /// An answer that has begun.
+    /// A source for a response whose headers have arrived.
     pub(super) fn open(server: String, body: PermitBody, relay: Option<Relay>) -> Self {
         Self { place: 0, server, last_event: None, state: State::Open(body), relay, again: None }
     }
 
-    /// A talk with a server.
+    /// A source for the events of an `InteractiveCall`.
     pub(super) fn told(from: mpsc::Receiver<Vec<u8>>) -> Self {
         Self {
             place: 0,
@@ -91,7 +90,7 @@ impl Source {
         }
     }
 
-    /// What a server says of its own accord, for as long as the client listens.
+    /// A source for server-initiated messages, which reconnects for as long as the client listens.
     pub(super) fn listening(
         (place, server): (usize, String),
         letter: Letter,
@@ -129,7 +128,7 @@ impl Source {
         Poll::Ready(heard)
     }
 
-    /// A server that has no such stream says so with its status.
+    /// Reconnects after a server error. Any other response that is not a stream means that the server offers none.
     fn opened(&mut self, response: Response<PermitBody>) -> Heard {
         let (head, body) = response.into_parts();
         if head.status.is_success() && is_stream(&head.headers) {
@@ -208,7 +207,7 @@ impl Flow {
         Poll::Ready(Some(Ok(self.due())))
     }
 
-    /// Bytes that go on as they are, if these do.
+    /// Returns the frame if it is forwarded unchanged. Otherwise appends its rewritten events to `buffer`.
     fn take(&mut self, at: usize, frame: Frame<Bytes>) -> Result<Option<Frame<Bytes>>, End> {
         let Some(relay) = &mut self.sources[at].relay else {
             self.heard();
@@ -216,7 +215,7 @@ impl Flow {
         };
         let Ok(chunk) = frame.into_data() else { return Ok(None) };
         relay.feed(&chunk, &mut self.marks, &mut self.ready).map_err(|malformed| {
-            tracing::warn!(error = %malformed.message, "a server of tools sent what can't be read");
+            tracing::warn!(error = %malformed.message, "an MCP server sent a malformed event");
             End::UpstreamBroken
         })?;
         let source = &mut self.sources[at];
@@ -259,7 +258,7 @@ impl Flow {
     }
 }
 
-/// The first comment is due after a while of silence.
+/// Starts the timer for the first keep-alive comment.
 pub(super) fn beat() -> Pin<Box<Sleep>> {
     Box::pin(tokio::time::sleep(BEAT))
 }

@@ -1,5 +1,7 @@
-//! How each server speaks: with sessions, or without (from 2026-07-28 on). A client of either kind gets along with a server of the
-//! other: the gateway keeps a session for one that knows none, and says in each request what a session would have said once.
+//! Protocol negotiation with MCP servers, which are either session-based or stateless (MCP 2026-07-28 and later).
+//!
+//! Either kind of client can use either kind of server. For a stateless client, the gateway keeps the session with the
+//! server. For a stateless server, it adds the session's information to every request.
 
 use serde_json::{Value, json};
 use tollgate_api::mcp::{Fields, Message, STATELESS, WITH_SESSIONS};
@@ -11,28 +13,29 @@ use super::visit::{SESSION, VERSION, Visit, text};
 use crate::request::forward::send::PermitBody;
 use crate::request::refusal::Refusal;
 
-/// What a server said of itself, or why not.
+/// The session and the server's description of itself.
 pub(super) type Greeted = Result<(Leg, Fields), Unmet>;
 
-/// There is no session.
+/// The reason that no session was established.
 #[derive(Debug)]
 pub(super) enum Unmet {
-    /// It can't be reached.
+    /// The server was unreachable or sent an invalid response.
     Refused(Refusal),
-    /// It says no.
+    /// The server returned a JSON-RPC error.
     Error(Message),
 }
 
 impl Visit<'_> {
-    /// How a server is spoken to; none: as the client speaks.
+    /// Returns the session to use with a server, and opens one if needed. `None` means that the client's protocol is
+    /// used unchanged.
     pub(super) async fn speaking(&self, place: usize) -> Result<Option<Leg>, Refusal> {
         if let Some(leg) = self.leg(place) {
             return Ok(Some(leg.clone()));
         }
-        // One that was away when the client's session began gets one of the gateway's.
         if !self.client.is_stateless && self.client.session.is_none() {
             return Ok(None);
         }
+        // The client is stateless, or the server was unavailable when the client's session started.
         let state = &self.gateway.mcp;
         let server = self.key(place);
         let is_stateless = match state.is_stateless(&server) {
@@ -50,11 +53,12 @@ impl Visit<'_> {
         match self.meet(place).await {
             Ok((leg, _)) => Ok(Some(leg)),
             Err(Unmet::Refused(refusal)) => Err(refusal),
-            Err(Unmet::Error(_)) => Err(self.broken(place, "it takes no session")),
+            Err(Unmet::Error(_)) => Err(self.broken(place, "it rejected `initialize`")),
         }
     }
 
-    /// A session of the gateway's own, for a client that knows none. What the client can be asked counts in it.
+    /// Opens and caches a gateway-owned session for a client that has none with this server. The session declares the
+    /// client's capabilities.
     pub(super) async fn meet(&self, place: usize) -> Greeted {
         let capabilities: Value =
             serde_json::from_str(&self.client.capabilities).unwrap_or_else(|_| json!({}));
@@ -64,7 +68,7 @@ impl Visit<'_> {
             "clientInfo": {"name": "tollgate", "version": env!("CARGO_PKG_VERSION")},
         });
         let request = Message::request(1, "initialize", &params);
-        let request = Message::read(&request).expect("the gateway's own is well-formed");
+        let request = Message::read(&request).expect("a generated request is valid");
         let (leg, told) = self.begin(place, &request).await?;
         let told_so = br#"{"jsonrpc":"2.0","method":"notifications/initialized"}"#;
         let about = ("notifications/initialized", None);
@@ -74,7 +78,7 @@ impl Visit<'_> {
         Ok((leg, told))
     }
 
-    /// Begins a session with a server, or what stands for one.
+    /// Initializes a server. If `initialize` is rejected, tries `server/discover` in case the server is stateless.
     pub(super) async fn greet(&self, place: usize, request: &Message) -> Greeted {
         let error = match self.begin(place, request).await {
             Err(Unmet::Error(error)) => error,
@@ -82,7 +86,7 @@ impl Visit<'_> {
         };
         match self.discover(place).await {
             Ok(Some(mut told)) => {
-                // It keeps nothing of a client that it could tell later.
+                // A stateless server cannot remember a client's resource subscriptions.
                 told.edit("capabilities", |all| all.edit("resources", |own| own.remove("subscribe")));
                 let server = self.route.servers[place].name.clone();
                 let version = Some(STATELESS.to_owned());
@@ -96,7 +100,7 @@ impl Visit<'_> {
         let server = self.route.servers[place].name.clone();
         let as_usual = Leg { server, id: None, version: None, address: String::new() };
         let mut letter = self.letter(place, request.to_json().into(), Some(&as_usual), ("initialize", None));
-        letter.headers.remove(VERSION); // None is agreed on yet.
+        letter.headers.remove(VERSION); // No version has been negotiated yet.
         let (response, address) = self.send(place, letter, FOR_ALL).await.map_err(Unmet::Refused)?;
         let id = text(response.headers(), SESSION).map(str::to_owned);
         let answer = self.answer(place, response, request).await.map_err(Unmet::Refused)?;
@@ -104,10 +108,10 @@ impl Visit<'_> {
         Ok((Leg { id, version: told.text("protocolVersion"), address, ..as_usual }, told))
     }
 
-    /// What a server without sessions says of itself. None: it has some.
+    /// Sends `server/discover` and caches whether the server is stateless. Returns `None` if it is not.
     pub(super) async fn discover(&self, place: usize) -> Result<Option<Fields>, Refusal> {
         let request = Message::request(1, "server/discover", &json!({}));
-        let mut request = Message::read(&request).expect("the gateway's own is well-formed");
+        let mut request = Message::read(&request).expect("a generated request is valid");
         call::as_stateless(&mut request, "");
         let leg = Leg {
             server: String::new(),
@@ -125,9 +129,9 @@ impl Visit<'_> {
             versions.iter().any(|version| version.get().trim_matches('"') == STATELESS)
         };
         let mut answer = ask().await?;
-        // It may want to be asked once more, in a version that it names.
-        let told = answer.as_ref().and_then(Message::error).and_then(|error| error.object("data"));
-        if told.is_some_and(|told| speaks(&told, "supported")) {
+        // Retry once if the error lists the stateless version as supported.
+        let data = answer.as_ref().and_then(Message::error).and_then(|error| error.object("data"));
+        if data.is_some_and(|data| speaks(&data, "supported")) {
             answer = ask().await?;
         }
         let told =
@@ -136,7 +140,7 @@ impl Visit<'_> {
         Ok(told)
     }
 
-    /// The whole answer to a request that all servers get.
+    /// Reads the response to `request`, within `FAN_OUT_TIMEOUT`.
     pub(super) async fn answer(
         &self,
         place: usize,
@@ -159,12 +163,12 @@ impl Visit<'_> {
         self.route.rules[place].candidates[0].backend.name.to_string()
     }
 
-    /// Clients that can be asked the same share a session of theirs.
+    /// The key of a gateway-owned session. Clients with the same consumer and capabilities share one.
     pub(super) fn session_key(&self) -> String {
         format!("{} {}", self.client.subject, self.client.capabilities)
     }
 
-    /// What a server is known by on this node, whichever route leads to it.
+    /// The key that identifies a server in this node's caches, independent of the route.
     pub(super) fn key(&self, place: usize) -> String {
         format!("{}{}", self.backend(place), self.route.servers[place].path)
     }

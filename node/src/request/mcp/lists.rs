@@ -1,5 +1,5 @@
-//! What servers of tools have, as long as they allow that it is kept, and which of them are silent: nobody waits for those again and
-//! again.
+//! Caches the lists of MCP servers for the TTL that they allow. Also tracks which servers timed out, so that later list
+//! requests do not wait for them.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -7,18 +7,19 @@ use std::time::{Duration, Instant};
 use hashbrown::HashMap;
 use tollgate_api::mcp::Fields;
 
-/// Lists that are kept; past it, those that are old go, and no more are kept.
+/// The max number of cached lists. At the limit, expired lists are evicted, and new ones are not cached until there is
+/// space.
 const MOST: usize = 10_000;
-/// Who did not answer in time is left out of lists for so long.
+/// How long a server that timed out is skipped in list requests.
 const SILENCE: Duration = Duration::from_secs(30);
 
-/// See the file's purpose.
+/// A shared handle to the node's list cache.
 #[derive(Clone, Default)]
 pub(super) struct Lists(Arc<Mutex<Known>>);
 
 #[derive(Default)]
 struct Known {
-    /// By server, method and caller; the caller is empty where everybody may see it.
+    /// Keyed by server, method and consumer. The consumer is empty for a public list.
     kept: HashMap<(String, String, String), Kept>,
     silent: HashMap<String, Instant>,
 }
@@ -30,7 +31,7 @@ struct Kept {
 }
 
 impl Lists {
-    /// A server's answers, a page each, and how old they are.
+    /// Returns the cached pages of a list and their age.
     pub(super) fn get(&self, server: &str, method: &str, caller: &str) -> Option<(Arc<[Fields]>, Duration)> {
         let known = self.known();
         let of = |caller: &str| known.kept.get(&(server.to_owned(), method.to_owned(), caller.to_owned()));
@@ -38,7 +39,7 @@ impl Lists {
         Some((Arc::clone(&kept.results), kept.since.elapsed()))
     }
 
-    /// Keeps them, if the server allows it.
+    /// Caches the pages of a list, if the server gave each of them a TTL.
     pub(super) fn keep(&self, server: &str, method: &str, caller: &str, results: &Arc<[Fields]>) {
         let ttl = results.iter().map(|result| result.number("ttlMs").unwrap_or(0)).min().unwrap_or(0);
         if ttl == 0 {
@@ -57,17 +58,17 @@ impl Lists {
         }
     }
 
-    /// A server said that it has something else now.
+    /// Removes all cached lists of a server.
     pub(super) fn forget(&self, server: &str) {
-        self.known().kept.retain(|(of, _, _), _| of != server);
+        self.known().kept.retain(|(key, _, _), _| key != server);
     }
 
-    /// Whether a server did not answer a moment ago.
+    /// Whether the server timed out within the last `SKIP_PERIOD`.
     pub(super) fn is_silent(&self, server: &str) -> bool {
         self.known().silent.get(server).is_some_and(|since| since.elapsed() < SILENCE)
     }
 
-    /// It did not answer in time, or it did.
+    /// Records whether the server responded in time.
     pub(super) fn heard(&self, server: &str, in_time: bool) {
         let mut known = self.known();
         if in_time {

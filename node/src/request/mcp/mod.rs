@@ -1,14 +1,19 @@
 //! The MCP proxy: several MCP servers behind one path (Model Context Protocol, Streamable HTTP).
 //!
 //! ```text
-//! route step    request    parse the message, open the session, find the server that owns the tool
-//! admit step               tool calls only
-//! forward step  dispatch ┬ all: initialize, lists and notifications go to every server
-//!                        └ one: calls go to one server, and `flow` relays its response
+//! route step    request    parses the message, decrypts the session, finds the server that owns the tool
+//! admit step               applies to tool calls only
+//! forward step  dispatch ┬ fan_out        sends initialize, lists and notifications to every server
+//!                        └ single_server  sends a call to one server; `interactive` handles requests for input
+//!
+//! shared        context          selects servers and authorizes the client
+//!               handshake        negotiates the protocol with each server
+//!               server_request   builds and sends the HTTP request
+//!               response_stream  relays the response to the client
 //! ```
 //!
-//! A client's session is stored entirely in its id (`state`), so every node can serve it. `stdio` runs local servers.
-//! `tollgate_api::mcp` parses and writes the messages.
+//! A client's session is stored entirely in its session ID (see `state`), so any node can serve it. `stdio` runs local
+//! servers. `tollgate_api::mcp` parses and serializes the messages.
 
 mod all;
 mod call;

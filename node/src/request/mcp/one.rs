@@ -1,4 +1,4 @@
-//! What one server is asked, and its answer as it comes. Calls of tools are paid for; nothing else is.
+//! Forwards a message to one MCP server and relays the response. Only tool calls are charged.
 
 use crate::request::forward::send::PermitBody;
 use bytes::Bytes;
@@ -20,21 +20,21 @@ use crate::request::stream::relay::Unmetered;
 use crate::request::translate::hop;
 use crate::telemetry::context::Trail;
 
-/// Events that wait for a slow client.
+/// The max number of events queued for a slow client.
 const TOLD: usize = 16;
 
-/// A message on its way to one server.
+/// A client message and the server that it is for.
 pub(super) struct Parcel<'a> {
     pub(super) place: usize,
-    /// What the server calls what it is about.
+    /// The tool, prompt, resource or task, under the name that the server uses.
     pub(super) inner: Option<&'a Subject>,
     pub(super) message: &'a Message,
-    /// As it came.
+    /// The message as the client sent it.
     pub(super) body: &'a Bytes,
 }
 
 impl Visit<'_> {
-    /// Carries it there, and the answer back.
+    /// Sends the message to its server and relays the response.
     pub(super) async fn carry(
         &self,
         Parcel { place, inner, message, body }: Parcel<'_>,
@@ -52,7 +52,7 @@ impl Visit<'_> {
             if self.leg(place).is_some() {
                 return Err(ended());
             }
-            // The session was the gateway's own: it begins another one.
+            // The expired session was gateway-owned, so open a new one and retry.
             self.gateway.mcp.keep(&self.key(place), &self.session_key(), None);
             leg = self.speaking(place).await?;
             letter = self.passed(place, (message, inner), body, leg.as_ref());
@@ -100,7 +100,8 @@ impl Visit<'_> {
         self.letter(place, body, leg, (message.method(), inner))
     }
 
-    /// Stays with a call in which the server may ask something that client and server would say in different ways.
+    /// Starts an `InteractiveCall`, which translates requests for input when only one of client and server is
+    /// stateless.
     async fn talk(
         &self,
         (place, letter): (usize, Letter),
@@ -137,18 +138,18 @@ impl Visit<'_> {
         Ok(response)
     }
 
-    /// What the client answered in this call so far.
+    /// Returns the inputs that a stateless client has provided in this call so far.
     fn given(&self, message: &Message, route: &str) -> Result<Vec<Box<RawValue>>, Fault> {
         let params = message.params();
         let Some(state) = params.text("requestState") else { return Ok(Vec::new()) };
         let known = self.gateway.mcp.vault.open::<Vec<Box<RawValue>>>(route, &state);
-        let mut given = known.ok_or_else(|| Fault::params("requestState is not what this server gave"))?;
+        let mut given = known.ok_or_else(|| Fault::params("requestState was not issued by this server"))?;
         let answers = params.object("inputResponses").unwrap_or_default();
         given.extend(answers.get(&given.len().to_string()).map(ToOwned::to_owned));
         Ok(given)
     }
 
-    /// A server's answer as the client gets it.
+    /// Converts a server's response into the response for the client.
     pub(super) async fn relay(
         &self,
         place: usize,
@@ -189,7 +190,8 @@ impl Visit<'_> {
     }
 }
 
-/// What a client may read of a server's headers: its sessions and its ways to prove something are between it and the gateway.
+/// Filters a server's response headers for the client. Its session ID and authentication challenges concern only the
+/// gateway.
 fn told(headers: &HeaderMap) -> HeaderMap {
     let kept = hop::told_to_clients(headers).filter(|(name, _)| {
         ![header::CONTENT_LENGTH, header::WWW_AUTHENTICATE, header::DATE].contains(name)

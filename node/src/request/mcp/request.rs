@@ -1,4 +1,4 @@
-//! The route step for MCP: reads the message and the session, and finds and authorizes the server that it is for.
+//! The route step for MCP: reads the message and the session, finds the target server and authorizes the request.
 
 use std::sync::Arc;
 
@@ -25,7 +25,7 @@ pub(crate) struct McpRequest {
     pub(super) route: Arc<McpRoute>,
     pub(super) namings: Vec<Naming>,
     pub(super) client: Client,
-    /// None for GET and DELETE.
+    /// `None` for GET and DELETE.
     pub(super) posted: Option<Posted>,
 }
 
@@ -34,14 +34,14 @@ pub(super) struct Posted {
     pub(super) message: Message,
     /// The message as the client sent it.
     pub(super) body: Bytes,
-    /// The server that owns the tool, prompt, resource or task that the message names, and that server's name for it.
+    /// The index of the server that owns the message's tool, prompt, resource or task, and the server's name for it.
     pub(super) owner: Option<(usize, Subject)>,
     pub(super) _memory: Held,
 }
 
 impl McpRequest {
-    /// For a tool call, points `plan` at the tool's server and makes the tool's name the request's model, so that budgets
-    /// and prices apply. Every other message is free.
+    /// Reads and validates a request. For a tool call, points `plan` at the tool's server and uses the tool name as the
+    /// request's model, so that budgets and prices apply. All other messages are free.
     pub(crate) async fn read(
         gateway: &Gateway,
         route: &Arc<McpRoute>,
@@ -95,7 +95,7 @@ impl Visit<'_> {
         }
         let method = message.method();
         match (message.kind(), Subject::of(message)) {
-            // A JSON-RPC server would run it, but notifications are neither authorized nor billed.
+            // A JSON-RPC server would execute such a notification, bypassing authorization and billing.
             (Kind::Notification { .. }, _) if !method.starts_with("notifications/") => {
                 Err(Fault::invalid("a request needs an `id`; only `notifications/` methods have none").into())
             }
@@ -111,18 +111,18 @@ impl Visit<'_> {
         }
     }
 
-    /// Whether the only server speaks as the client does.
+    /// Whether the client and the route's only server are both stateless or both session-based.
     pub(super) async fn is_understood(&self) -> Result<bool, Refusal> {
         let leg = self.speaking(0).await?;
         Ok(leg.is_none_or(|leg| leg.is_stateless() == self.client.is_stateless))
     }
 
-    /// Headers repeat what the body says, for those who read no bodies: they must not be led astray.
+    /// Checks that the MCP headers match the body, because intermediaries may rely on the headers alone.
     fn check_headers(&self, message: &Message) -> Result<(), Fault> {
         let headers = &self.accepted.headers;
         let lacking = |what: &str| Fault {
             status: StatusCode::BAD_REQUEST,
-            ..Fault::params(format!("`_meta` lacks {what}"))
+            ..Fault::params(format!("`_meta` is missing {what}"))
         };
         let meta = message.params().object("_meta").unwrap_or_default();
         let version = meta.text(VERSION_META).ok_or_else(|| lacking(VERSION_META))?;
@@ -130,19 +130,19 @@ impl Visit<'_> {
             return Err(lacking(CAPABILITIES_META));
         }
         if text(headers, VERSION) != Some(&version) {
-            return Err(Fault::mismatch(format!("the header {VERSION} and `_meta` name different versions")));
+            return Err(Fault::mismatch(format!("the {VERSION} header does not match `_meta`")));
         }
         if version != tollgate_api::mcp::STATELESS && is_stateless(&version) {
             return Err(Fault::version(&version, &[tollgate_api::mcp::STATELESS.to_owned()]));
         }
         if text(headers, "mcp-method") != Some(message.method()) {
-            return Err(Fault::mismatch("the header mcp-method does not name the message's method"));
+            return Err(Fault::mismatch("the mcp-method header does not match the message's method"));
         }
         let subject = Subject::of(message).filter(|subject| !matches!(subject, Subject::Task(_)));
         let named = text(headers, "mcp-name").and_then(super::call::decoded);
         match subject.filter(|_| message.method() != "completion/complete") {
             Some(subject) if named.as_deref() != Some(subject.text()) => {
-                Err(Fault::mismatch("the header mcp-name does not name what the message is about"))
+                Err(Fault::mismatch("the mcp-name header does not match the name or URI in params"))
             }
             Some(_) | None => Ok(()),
         }

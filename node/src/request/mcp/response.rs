@@ -1,4 +1,4 @@
-//! Responses that the MCP proxy writes itself, including refusals in JSON-RPC form.
+//! Responses that the MCP proxy generates itself, including refusals as JSON-RPC errors.
 
 use bytes::Bytes;
 use http::uri::Authority;
@@ -71,7 +71,7 @@ impl ErrorFormat {
     }
 }
 
-/// RFC 6750, section 3, and RFC 9728, section 5.1.
+/// Adds the `WWW-Authenticate` header (RFC 6750, section 3, and RFC 9728, section 5.1).
 fn challenge(status: StatusCode, scopes: &[String], metadata: Option<&str>, response: &mut Response<Bytes>) {
     let mut parts = Vec::new();
     if status == StatusCode::FORBIDDEN {
@@ -109,21 +109,21 @@ pub(super) fn wrong_method() -> Response<Unmetered> {
     response
 }
 
-/// Neither kept nor gathered by whoever is between.
+/// Sets the SSE content type, and tells intermediaries not to cache or buffer the response.
 pub(super) fn mark_as_stream(headers: &mut HeaderMap) {
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));
     headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-cache, no-transform"));
     headers.insert("x-accel-buffering", HeaderValue::from_static("no"));
 }
 
-/// Nothing but a status.
+/// A response with an empty body.
 pub(super) fn bare(status: StatusCode) -> Response<Unmetered> {
     let mut response = Response::new(Unmetered::Complete(Bytes::new()));
     *response.status_mut() = status;
     response
 }
 
-/// The id of a request that has one.
+/// The message's ID, or JSON `null` if it has none.
 pub(super) fn id_of(message: &Message) -> Box<RawValue> {
     message.id().map_or_else(|| RawValue::NULL.to_owned(), ToOwned::to_owned)
 }

@@ -1,5 +1,5 @@
-//! What this node keeps for servers of tools: the key that seals sessions, and how servers speak. A client's session is in its id
-//! alone, so that any node serves it.
+//! A node's MCP state: the cipher for session IDs, and caches of server protocols, sessions and tokens. A client's
+//! session is stored only in its session ID, so any node can serve it.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -19,45 +19,45 @@ use super::lists::Lists;
 use super::questions::Questions;
 use crate::member::Member;
 
-/// Streams that clients keep open without asking anything.
+/// The max number of open streams for server-initiated messages.
 const MOST_STREAMS: usize = 10_000;
-/// After so long a server may have been replaced by one that speaks otherwise.
+/// How long a server's protocol is cached. The server may later be replaced by a different version.
 const KNOWN_FOR: Duration = Duration::from_mins(5);
-/// What is known of servers, and sessions with them; past it, all begins anew.
+/// The max size of each cache. A full protocol or session cache is cleared; a full token cache drops expired tokens.
 const MOST_KNOWN: usize = 10_000;
-/// A token is not used in its last moments.
+/// A token is treated as expired this long before its real expiry.
 const SPARE: Duration = Duration::from_secs(30);
-/// A longer id is none of ours.
+/// The gateway never issues a longer ID.
 const LONGEST_ID: usize = 64 * 1024;
 
-/// Seals what clients keep for us.
+/// Encrypts and authenticates the state that clients store for the gateway.
 #[derive(Clone)]
 pub(super) struct Vault {
     secret: ClusterSecret,
     cluster: ClusterId,
 }
 
-/// See the file's purpose.
+/// The MCP state that all requests on a node share.
 pub(crate) struct McpState {
     pub(super) vault: Vault,
     pub(crate) questions: Questions,
     pub(super) lists: Lists,
     streams: Arc<Semaphore>,
     stateless: Mutex<HashMap<String, (bool, Instant)>>,
-    /// Sessions that this node has for clients without any, by server and client.
+    /// Gateway-owned sessions, keyed by server key and session key.
     sessions: Mutex<HashMap<(String, String), Leg>>,
-    /// Users' tokens for servers, by server and what they were exchanged for, and when they end.
+    /// Exchanged access tokens and their expiry, keyed by a hash of the exchange settings and the user's token.
     tokens: Mutex<HashMap<Vec<u8>, (String, Instant)>>,
 }
 
-/// A client's session, as its id has it.
+/// A client's session, which is encrypted into its session ID.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Session {
-    /// Who opened it: nobody else may use it.
+    /// The consumer that opened the session. No other consumer may use it.
     pub(super) subject: String,
-    /// The servers that take part.
+    /// One session for each participating server.
     pub(super) legs: Vec<Leg>,
-    /// What the client can be asked, as JSON.
+    /// The client's capabilities, as JSON.
     #[serde(default)]
     pub(super) capabilities: String,
 }
@@ -67,22 +67,22 @@ pub(super) struct Session {
 pub(super) struct Leg {
     /// The server's name.
     pub(super) server: String,
-    /// As the server calls it; none: it has no sessions.
+    /// The server's session ID. `None` if the server issued none.
     pub(super) id: Option<String>,
-    /// The version that it speaks; none: the client's.
+    /// The negotiated protocol version. `None` means the client's version.
     pub(super) version: Option<String>,
-    /// The address where it began: other pods of the server do not know it.
+    /// The address of the endpoint that opened the session. Other replicas of the server do not know the session.
     pub(super) address: String,
 }
 
 impl Vault {
-    /// A session's id at a route, or a call's state.
+    /// Encrypts a session or a call's `requestState`. The result is valid only for `scope`, which includes the route.
     pub(super) fn seal(&self, route: &str, what: &impl Serialize) -> String {
-        let plain = serde_json::to_vec(what).expect("text always serialises");
+        let plain = serde_json::to_vec(what).expect("serializing to JSON cannot fail");
         BASE64.encode(self.secret.seal_as(self.cluster, Purpose::Sessions, (&plain, route)))
     }
 
-    /// What was sealed. None: it was not made here, or for another route.
+    /// Decrypts a value. Returns `None` if it is malformed or was encrypted by another cluster or for another scope.
     pub(super) fn open<T: DeserializeOwned>(&self, route: &str, id: &str) -> Option<T> {
         let sealed = BASE64.decode(id).ok().filter(|_| id.len() <= LONGEST_ID)?;
         let plain = self.secret.open_as(self.cluster, Purpose::Sessions, (&sealed, route)).ok()?;
@@ -104,7 +104,7 @@ impl McpState {
         }
     }
 
-    /// A user's token for a server, in exchange for the one that the user showed.
+    /// Exchanges a user's token for an access token to a server (RFC 8693), and caches the result.
     pub(super) async fn exchanged(&self, exchange: &TokenExchange, token: &str) -> Result<String, String> {
         let TokenExchange { endpoint, client, fields, .. } = exchange;
         let client = client.as_ref().map_or("", |(id, _)| id);
@@ -126,12 +126,12 @@ impl McpState {
         Ok(token)
     }
 
-    /// Room for one more open stream.
+    /// Returns a permit for one more open stream, or `None` at the limit.
     pub(super) fn stream(&self) -> Option<OwnedSemaphorePermit> {
         Arc::clone(&self.streams).try_acquire_owned().ok()
     }
 
-    /// Whether a server speaks without sessions, if that is known.
+    /// Whether a server is stateless, or `None` if that is not cached.
     pub(super) fn is_stateless(&self, server: &str) -> Option<bool> {
         let known = self.stateless.lock().unwrap_or_else(PoisonError::into_inner);
         known
@@ -140,7 +140,7 @@ impl McpState {
             .map(|(is_stateless, _)| *is_stateless)
     }
 
-    /// It was found out.
+    /// Caches whether a server is stateless.
     pub(super) fn learn(&self, server: String, is_stateless: bool) {
         let mut known = self.stateless.lock().unwrap_or_else(PoisonError::into_inner);
         if known.len() >= MOST_KNOWN {
@@ -149,13 +149,13 @@ impl McpState {
         known.insert(server, (is_stateless, Instant::now()));
     }
 
-    /// The session that this node has with a server for a client that knows none.
+    /// Returns the cached gateway-owned session with a server.
     pub(super) fn kept(&self, server: &str, subject: &str) -> Option<Leg> {
         let sessions = self.sessions.lock().unwrap_or_else(PoisonError::into_inner);
         sessions.get(&(server.to_owned(), subject.to_owned())).cloned()
     }
 
-    /// Keeps one, or forgets it.
+    /// Caches a gateway-owned session, or removes it if `session` is `None`.
     pub(super) fn keep(&self, server: &str, subject: &str, leg: Option<Leg>) {
         let mut sessions = self.sessions.lock().unwrap_or_else(PoisonError::into_inner);
         let key = (server.to_owned(), subject.to_owned());

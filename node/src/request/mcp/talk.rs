@@ -1,10 +1,13 @@
-//! A call during which the server asks its client something, where only one of them has sessions.
+//! Bridges a server's requests for client input (such as elicitation) when only one of client and server is stateless.
 //!
 //! ```text
-//! client with a session     ◀─ question ── result that needs input ── server without
-//!                           ── answer ──▶ the same call again ──────▶
-//! client without            ◀─ result that needs input ── question ── server with sessions
-//!                           ── the same call again ──▶ the same call again, and the answers as they are asked for
+//! session-based client            gateway            stateless server
+//!       ◀── JSON-RPC request ────────┼◀── `input_required` ────
+//!       ─── JSON-RPC response ──────▶┼─── the call + input ───▶
+//!
+//! stateless client                gateway            session-based server
+//!       ◀── `input_required` ────────┼◀── JSON-RPC request ────   the gateway cancels the call
+//!       ─── the call + input ───────▶┼─── the call again ─────▶   the gateway replays the inputs on request
 //! ```
 
 use std::collections::{BTreeMap, VecDeque};
@@ -23,33 +26,32 @@ use super::call::{self, Letter, is_stream};
 use super::questions::Questions;
 use super::response::id_of;
 
-/// People think before they answer.
+/// How long to wait for the client's input, which may come from a person.
 const THINKING: Duration = Duration::from_mins(10);
-/// Rounds of questions in one call.
+/// The max number of input rounds in one call.
 const MOST_ROUNDS: usize = 32;
 
-/// See the file's purpose.
+/// A call in which the server may request input from the client. It runs as its own task.
 pub(super) struct Talk {
-    /// The call as the server gets it.
+    /// The call as it is sent to the server.
     pub(super) letter: Letter,
     pub(super) endpoint: Endpoint,
     pub(super) message: Message,
-    /// What the client hears.
+    /// Rewrites messages for the client.
     pub(super) relay: Relay,
     pub(super) to: mpsc::Sender<Vec<u8>>,
 }
 
-/// What a client without a session answered so far, as the call's state has it.
+/// The inputs that a stateless client has provided so far, restored from `requestState`.
 pub(super) struct Given {
     pub(super) answers: Vec<Box<RawValue>>,
-    /// Makes the state that goes with the next question.
     pub(super) seal: Seal,
 }
 
-/// Turns answers into a call's state.
+/// Encodes the inputs as the `requestState` of the next `input_required` result.
 type Seal = Box<dyn Fn(&[Box<RawValue>]) -> String + Send + Sync>;
 
-/// The messages of one answer.
+/// Reads JSON-RPC messages from a JSON or SSE response body.
 struct Heard {
     body: PermitBody,
     reader: Option<Reader>,
@@ -76,14 +78,14 @@ impl Heard {
                 let whole = call::whole(&mut self.body).await.ok()?;
                 let message = Message::read(&whole).ok()?;
                 self.messages.push_back(message);
-                self.reader = Some(Reader::default()); // Nothing follows.
+                self.reader = Some(Reader::default()); // The next read finds the end of the body.
             }
         }
     }
 }
 
 impl Talk {
-    /// With a client that has a session. Its answers come through `questions`.
+    /// Runs the call for a session-based client. The client's responses arrive as separate HTTP requests.
     pub(super) async fn with_session(mut self, first: Response<PermitBody>, questions: Questions) {
         let mut response = first;
         for _ in 0..MOST_ROUNDS {
@@ -94,7 +96,7 @@ impl Talk {
             let Some(needs) = needs else { return self.pass_on(answer).await };
             let wanted = needs.object("inputRequests").unwrap_or_default();
             let Some(given) = self.ask_client(&wanted, &questions).await else {
-                return self.give_up("the client did not answer what the server asked").await;
+                return self.give_up("the client did not provide the requested input").await;
             };
             let mut params = self.message.params();
             params.set("inputResponses", &given);
@@ -106,13 +108,13 @@ impl Talk {
             self.letter.body = self.message.to_json().into();
             match self.send(&self.letter).await {
                 Some(next) => response = next,
-                None => return self.give_up("the server is gone").await,
+                None => return self.give_up("the MCP server is unreachable").await,
             }
         }
-        self.give_up("the server asks without an end").await;
+        self.give_up("the MCP server requested input too many times").await;
     }
 
-    /// Notices on the way, then the answer.
+    /// Relays messages to the client until the server's response arrives, and returns that response.
     async fn hear_out(&mut self, response: Response<PermitBody>) -> Option<Message> {
         let mut heard = Heard::new(response);
         while let Some(message) = heard.next().await {
@@ -121,7 +123,7 @@ impl Talk {
             }
             self.pass_on(message).await;
         }
-        self.give_up("the server's answer broke off").await;
+        self.give_up("the MCP server's response is incomplete").await;
         None
     }
 
@@ -152,7 +154,8 @@ impl Talk {
         Some(given)
     }
 
-    /// With a client that has none. What it was asked before is answered for it.
+    /// Runs the call for a stateless client. Requests that the client has already responded to are served from
+    /// `inputs`.
     pub(super) async fn without_session(mut self, first: Response<PermitBody>, given: Given) {
         let mut heard = Heard::new(first);
         let mut asked = 0;
@@ -171,14 +174,14 @@ impl Talk {
                         return self.need(&message, &given).await;
                     };
                     let letter = Letter { body: answer.into(), ..self.letter.clone() };
-                    let _the_call_tells_what_becomes_of_it = self.send(&letter).await;
+                    let _errors_surface_in_the_call = self.send(&letter).await;
                 }
             }
         }
-        self.give_up("the server's answer broke off").await;
+        self.give_up("the MCP server's response is incomplete").await;
     }
 
-    /// Ends the call: the client makes it again with the answer.
+    /// Returns `input_required` to the client and cancels the call. The client then repeats the call with the input.
     async fn need(&mut self, question: &Message, Given { answers, seal }: &Given) {
         let mut request = Fields::default();
         request.set("method", question.method());
@@ -192,7 +195,7 @@ impl Talk {
         let cancelled =
             json!({"jsonrpc": "2.0", "method": "notifications/cancelled", "params": {"requestId": id}});
         let letter = Letter { body: cancelled.to_string().into(), ..self.letter.clone() };
-        let _nobody_waits_for_it = self.send(&letter).await;
+        let _best_effort = self.send(&letter).await;
     }
 
     async fn send(&self, letter: &Letter) -> Option<Response<PermitBody>> {

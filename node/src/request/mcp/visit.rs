@@ -1,4 +1,4 @@
-//! One client at the servers of a route: who it is, which of them it sees, and what it may ask them for.
+//! The context of one MCP request: the client, the servers that it can see, and what it is authorized to call.
 
 use http::HeaderMap;
 use serde_json::Value;
@@ -28,17 +28,17 @@ pub(super) struct Visit<'a> {
 
 /// What is known about the MCP client.
 pub(super) struct Client {
-    /// Who a session belongs to.
+    /// The consumer's name, to which a session is bound.
     pub(super) subject: String,
     pub(super) session: Option<Session>,
-    /// The client speaks without sessions.
+    /// Whether the client uses the stateless protocol.
     pub(super) is_stateless: bool,
-    /// What the client can be asked, as JSON; empty: nothing.
+    /// The client's capabilities as JSON, or empty if it has none.
     pub(super) capabilities: String,
 }
 
-/// A method that is for everybody who may come at all, as nothing works without it. What rules say of it counts; that no rule says
-/// anything does not.
+/// Whether a method is allowed when no authorization rule matches, because MCP cannot work without it. A matching rule
+/// still applies.
 fn is_open(method: &str) -> bool {
     method.ends_with("/list")
         || method.starts_with("notifications/")
@@ -48,7 +48,7 @@ fn is_open(method: &str) -> bool {
         )
 }
 
-/// The method that makes use of a list's entries.
+/// The method that accesses the entries of a list.
 fn use_of(list: &str) -> &'static str {
     match list {
         "tools/list" => "tools/call",
@@ -58,11 +58,11 @@ fn use_of(list: &str) -> &'static str {
 }
 
 impl Client {
-    /// Whether the client has anything that a session would know.
+    /// Determines whether the client is stateless, and its capabilities.
     pub(super) fn look_at(&mut self, message: &Message, headers: &HeaderMap) {
-        let said = message.params().object("_meta").and_then(|meta| meta.text(VERSION_META));
+        let meta_version = message.params().object("_meta").and_then(|meta| meta.text(VERSION_META));
         let header = text(headers, VERSION);
-        let version = said.as_deref().or(header);
+        let version = meta_version.as_deref().or(header);
         self.is_stateless = self.session.is_none() && version.is_some_and(is_stateless);
         let meta = message.params().object("_meta").unwrap_or_default();
         let said = match &self.session {
@@ -71,7 +71,7 @@ impl Client {
         };
         self.capabilities = if said == "{}" { String::new() } else { said };
         if matches!(message.kind(), Kind::Request { .. }) && message.method() == "initialize" {
-            self.session = None; // It starts a new session.
+            self.session = None; // `initialize` starts a new session.
         }
     }
 }
@@ -82,7 +82,7 @@ impl Visit<'_> {
         self.namings.first().is_some_and(|naming| naming.is_plain)
     }
 
-    /// The servers that this client sees, by their places.
+    /// The indexes of the servers that the route's backend selector allows for this client.
     pub(super) fn served(&self) -> Vec<usize> {
         let all = self.route.servers.iter().enumerate();
         all.filter(|(_, server)| self.is_selected(server)).map(|(place, _)| place).collect()
@@ -94,7 +94,7 @@ impl Visit<'_> {
         selector.verdict(&self.caller(), &asked) == Verdict::Allow
     }
 
-    /// Whose something is, and what it calls it.
+    /// Returns the index of the server that owns `subject`, and that server's name for it.
     pub(super) fn owner(&self, subject: &Subject) -> Option<(usize, Subject)> {
         let all = self.served().into_iter();
         let named = all.filter_map(|place| Some((place, self.namings[place].inner(subject)?)));
@@ -103,7 +103,7 @@ impl Visit<'_> {
             (Subject::Prompt(name), server) => server.prompts.shows(name),
             (Subject::Resource(_) | Subject::Task(_), _) => true,
         };
-        // A name that begins with a server's is that server's; then whoever lists it by name; then who takes any.
+        // Prefer the server whose prefix matches, then one that lists names explicitly, then one that accepts any name.
         let rank = |(place, inner): &(usize, Subject)| {
             let (naming, server) = (&self.namings[*place], &self.route.servers[*place]);
             let is_listed = match inner {
@@ -115,14 +115,14 @@ impl Visit<'_> {
         named.filter(shows).min_by_key(rank)
     }
 
-    /// Whether the caller may ask a server for this.
+    /// Checks that the client may send this message to a server.
     pub(super) fn may(
         &self,
         place: usize,
         message: &Message,
         inner: Option<&Subject>,
     ) -> Result<(), Refusal> {
-        let asks = *message.kind() != Kind::Answer; // Who was asked may answer.
+        let asks = *message.kind() != Kind::Answer; // Responses to a server's requests are always allowed.
         let Some(authorization) = self.route.authorization.as_ref().filter(|_| asks) else { return Ok(()) };
         let params = message.params();
         let params = serde_json::to_value(&params).unwrap_or_default();
@@ -144,12 +144,12 @@ impl Visit<'_> {
         let scopes = authorization.missing_scopes(&caller, &asked).into_iter().map(str::to_owned).collect();
         let about = tool.map_or_else(String::new, |tool| format!(" for the tool {tool}"));
         Err(Refusal::McpForbidden {
-            message: format!("you may not ask {server} for {method}{about}"),
+            message: format!("not authorized to call {method}{about} on server {server}"),
             scopes,
         })
     }
 
-    /// Whether a list shows this entry of a server.
+    /// Whether the client may see this entry of a server's list.
     pub(super) fn shows(&self, place: usize, list: &str, name: &str) -> bool {
         let server = &self.route.servers[place];
         let is_selected = match list {
@@ -165,7 +165,7 @@ impl Visit<'_> {
         authorization.could_allow(&self.caller(), &asked)
     }
 
-    /// Whether lists of a server go to clients as they are.
+    /// Whether a server's lists are passed to clients without filtering.
     pub(super) fn shows_all(&self, place: usize) -> bool {
         let server = &self.route.servers[place];
         self.route.authorization.is_none() && server.tools.shows_all() && server.prompts.shows_all()
@@ -184,13 +184,13 @@ impl Visit<'_> {
 }
 
 impl Leg {
-    /// Whether the server speaks without sessions.
+    /// Whether the server uses the stateless protocol.
     pub(super) fn is_stateless(&self) -> bool {
         self.version.as_deref() == Some(STATELESS)
     }
 }
 
-/// A header as text.
+/// Returns a header's value as a string.
 pub(super) fn text<'h>(headers: &'h HeaderMap, name: &str) -> Option<&'h str> {
     headers.get(name)?.to_str().ok()
 }

@@ -1,5 +1,5 @@
-//! A request as a span with the attributes of OpenTelemetry's GenAI conventions, and that in OTLP's JSON. It has no prompt, no
-//! answer, and no message that could quote one.
+//! Converts a request into a span with OpenTelemetry's GenAI attributes, and encodes it as OTLP JSON. A span never
+//! contains a prompt, a response, or an error message that could quote either.
 
 use std::time::{Instant, SystemTime};
 
@@ -14,15 +14,15 @@ use crate::telemetry::incidents::beginning;
 const KIND_SERVER: u8 = 2;
 const STATUS_ERROR: u8 = 2;
 
-/// Copied from the trail by the request's worker, and encoded by the thread that sends.
+/// A finished span. The request's worker copies it from the request context, and the exporter thread encodes it.
 pub(super) struct Span {
     ids: SpanIds,
     name: String,
-    /// Nanoseconds since 1970.
+    /// The start and end time, in nanoseconds since the Unix epoch.
     times: (u128, u128),
     texts: Vec<(&'static str, String)>,
     numbers: Vec<(&'static str, u64)>,
-    /// When, which backend, and why.
+    /// The time, backend and reason of each failed attempt.
     setbacks: Vec<(u128, String, &'static str)>,
     has_failed: bool,
 }
