@@ -121,7 +121,6 @@ impl Line<'_> {
     }
 
     fn value(&mut self, value: &(impl Serialize + ?Sized)) {
-        serde_json::to_writer(&mut *self.buffer, value)
-            .expect("serializing to memory cannot fail");
+        serde_json::to_writer(&mut *self.buffer, value).expect("serializing to memory cannot fail");
     }
 }

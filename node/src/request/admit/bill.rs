@@ -165,8 +165,10 @@ impl<'a> Bill<'a> {
     }
 
     fn evaluate(&self, budget: &KeptBudget, usage: &Usage) -> Result<Amount, NoAmount> {
-        let expression: &Cost =
-            budget.expression.as_ref().ok_or_else(|| NoAmount::Fails("the expression is missing".to_owned()))?;
+        let expression: &Cost = budget
+            .expression
+            .as_ref()
+            .ok_or_else(|| NoAmount::Fails("the expression is missing".to_owned()))?;
         let backend = &self.candidate.backend.name;
         let facts = CostFacts {
             model: self.model,

@@ -66,9 +66,10 @@ pub(super) fn account(routed: Routed<'_>, candidate: usize) -> Result<Arc<Accoun
     quota::account(&gateway.member, &plan.config, &facts, quota::Booking { hour, region }).map_err(|why| {
         Refusal::Unpaid(match why {
             NoAllotment::KeyTooLong { budget } => Unpaid::KeyTooLong { budget },
-            NoAllotment::NotKept { budget } => {
-                Unpaid::NoQuorum { budget: Some(budget), reason: "the budget is not registered in the cluster yet" }
-            }
+            NoAllotment::NotKept { budget } => Unpaid::NoQuorum {
+                budget: Some(budget),
+                reason: "the budget is not registered in the cluster yet",
+            },
             NoAllotment::Unread { budget } => Unpaid::Unread { budget },
             NoAllotment::Full { .. } => {
                 Unpaid::NoQuorum { budget: None, reason: "this node has reached its bucket limit" }

@@ -304,7 +304,7 @@ impl Admission {
             Work::Refused if last == Last::Yes => self.count_request(),
             Work::Nothing | Work::Refused => self.held = None,
             Work::Begun { .. } if !matches!(self.kind, Kind::Model(_)) => {
-                drop(self.book(&Counted::no_tokens(), last))
+                self.book(&Counted::no_tokens(), last);
             }
             Work::Begun { at, ended } => {
                 let Some(held) = &self.held else { return };

@@ -74,7 +74,8 @@ impl Attempt<'_> {
         };
         if let Some(rest) = rest {
             let collected = within(self.limit(), Limited::new(rest, COLLECT_LIMIT).collect()).await;
-            let whole = collected.and_then(Result::ok).ok_or_else(|| self.unjoined("a body is incomplete"))?;
+            let whole =
+                collected.and_then(Result::ok).ok_or_else(|| self.unjoined("a body is incomplete"))?;
             let read = reply.reading.feed(whole.to_bytes(), &mut ready);
             read.and_then(|()| reply.reading.finish(&mut ready))
                 .map_err(|error| self.unjoined(&error.message))?;
