@@ -182,7 +182,7 @@ async fn who_is_cut_learns_by_which_budget() {
     // The first answer tells that the upstream streams; then one in one piece can be ended, too.
     let streamed = gateway.send(&Ask::chat("gpt").streamed()).await.expect(200);
     assert!(
-        streamed.text().contains(": the answer ends here: Budget default/small has no more for it"),
+        streamed.text().contains(": response truncated: Budget default/small cannot pay for more output"),
         "{streamed:?}"
     );
     let line = gateway.logged(&streamed).await;

@@ -88,7 +88,7 @@ async fn forms_that_make_no_sense_are_refused() {
         // ask                                                                            status  param    word
         (whole.clone().header("content-type", "multipart/form-data"),                     400, None,          "boundary"),
         (whole.clone().header("content-type", "application/json"),                        400, None,          "multipart/form-data"),
-        (cut,                                                                             400, None,          "cut short"),
+        (cut,                                                                             400, None,          "truncated"),
         (form(path, &[("model", "media"), ("model", "claude")], ("file", &SOUND)),        400, Some("model"), "twice"),
         (form(path, &[("model", &long)], ("file", &SOUND)),                               400, Some("model"), "at most 256"),
         (form(path, &[("prompt", "x")], ("file", &SOUND)),                                400, Some("model"), "required"),

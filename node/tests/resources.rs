@@ -189,7 +189,7 @@ async fn what_can_not_be_taken_changes_nothing_and_says_why() {
     let (code, output) = tollgate(&gateway.admin, &["apply", "-f", file.to_str().unwrap()]).await;
     assert!(code == 1 && output.contains("a.yaml:") && output.contains("absent"), "{output}");
     let (code, output) = tollgate(&gateway.admin, &["delete", "secret", "one"]).await;
-    assert!(code == 1 && output.contains("where it came from, files"), "{output}");
+    assert!(code == 1 && output.contains("at its source, files"), "{output}");
     let nowhere = ["get", "secrets", "--admin", "http://127.0.0.1:1"];
     let (code, output) = Process::run(&nowhere, &[]).await;
     assert!(code == 1 && output.contains("is a node running there?"), "{output}");

@@ -136,7 +136,7 @@ async fn a_node_that_waits_to_be_let_in_can_be_stopped() {
     let arguments = ["run", "--listen", "127.0.0.1:0", "--admin", "127.0.0.1:0", "--cluster", "127.0.0.1:0"];
     let joins = ["--data", empty, "--join", "127.0.0.1:1", "--join-token-file", &token];
     let mut waits = Process::start(&[&arguments[..], &joins].concat(), &[]);
-    waits.announced("not let in yet").await;
+    waits.announced("waiting to join the cluster").await;
     waits.terminate();
     assert_eq!(waits.ended().await.code(), Some(1));
     assert!(waits.output().contains("stopped before"), "{}", waits.output());

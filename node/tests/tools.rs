@@ -346,7 +346,7 @@ async fn programs_are_run_and_started_again() {
     assert_eq!(answer["result"]["content"][0]["text"], "me", "a message with line breaks stays one message");
     agent.send(&gateway, raw(indented.replace('|', "").replace(r#""id":1,"#, ""))).await.expect(400);
     let died = told(&agent.send(&gateway, call("my-shell__who", &json!({"die": 1}))).await);
-    assert!(died.to_string().contains("ended before it answered"), "{died}");
+    assert!(died.to_string().contains("exited before responding"), "{died}");
     until("a new process", async || {
         let answer = told(&agent.send(&gateway, call("my-shell__who", &json!({}))).await);
         (answer["result"]["content"][0]["text"] == "me").then_some(())

@@ -10,10 +10,10 @@ use super::*;
 use crate::resources::OWN_GROUP;
 
 const INTRODUCTION: &str = "\
-# Every field
+# Resource fields
 
-Made by the tests of `crds` from what the gateway checks (`UPDATE_GOLDEN=1 cargo test -p tollgate-crds fields` renews it). These are the kinds of Tollgate and of Envoy AI
-Gateway, below `spec`; an asterisk marks what has to be there. What [may be left out](configure.md#what-may-be-left-out) of files is on its own page.
+The fields under `spec` of Tollgate's and Envoy AI Gateway's resources. An asterisk marks a required field. Files may use [shorter forms](configure.md#what-may-be-left-out).
+This page is generated from the schemas: `UPDATE_GOLDEN=1 cargo test -p tollgate-crds fields`.
 ";
 
 #[test]
@@ -36,7 +36,7 @@ fn the_manual_has_every_field() {
         )
         .unwrap();
         let about = stored["schema"]["openAPIV3Schema"]["description"].as_str().unwrap_or_default();
-        write!(page, ". {about}\n\n| field | holds | says |\n| --- | --- | --- |\n").unwrap();
+        write!(page, ". {about}\n\n| Field | Type | Description |\n| --- | --- | --- |\n").unwrap();
         rows(&mut page, "", &stored["schema"]["openAPIV3Schema"]["properties"]["spec"]);
     }
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/docs/fields.md");
@@ -55,29 +55,29 @@ fn rows(page: &mut String, path: &str, schema: &Value) {
             Some("array") => (&field["items"], "[]"),
             _ => (field, ""),
         };
-        let says = field["description"].as_str().unwrap_or_default().replace('|', "\\|").replace('\n', " ");
+        let description = field["description"].as_str().unwrap_or_default().replace('|', "\\|").replace('\n', " ");
         let path = format!("{path}{name}{list}");
-        writeln!(page, "| `{path}`{star} | {} | {says} |", holds(inner, field)).unwrap();
+        writeln!(page, "| `{path}`{star} | {} | {description} |", type_name(inner, field)).unwrap();
         rows(page, &format!("{path}."), inner);
     }
 }
 
 /// What may stand there, in a few words.
-fn holds(inner: &Value, field: &Value) -> String {
+fn type_name(inner: &Value, field: &Value) -> String {
     let choices = inner["enum"].as_array().map(|all| {
         let all: Vec<String> = all.iter().filter_map(Value::as_str).map(|one| format!("`{one}`")).collect();
         all.join(", ")
     });
     let kind = match inner["type"].as_str() {
         _ if choices.is_some() => choices.unwrap_or_default(),
-        Some("string") => "text".to_owned(),
+        Some("string") => "string".to_owned(),
         Some("integer" | "number") => "number".to_owned(),
-        Some("boolean") => "`true` or `false`".to_owned(),
+        Some("boolean") => "boolean".to_owned(),
         Some("object") => String::new(),
-        Some(_) | None => "text or number".to_owned(),
+        Some(_) | None => "string or number".to_owned(),
     };
     match field.get("default").filter(|default| !default.is_array() && !default.is_object()) {
-        Some(default) => format!("{kind}; `{}` if absent", default.to_string().trim_matches('"')),
+        Some(default) => format!("{kind}; default `{}`", default.to_string().trim_matches('"')),
         None => kind,
     }
 }
