@@ -117,7 +117,7 @@ async fn what_can_not_be_decompressed_is_the_upstreams_fault() {
         // status              encoding  body                             status  word
         ("400 Bad Request",    "gzip",   &error[..],                      400,    "too long"),
         ("400 Bad Request",    "zstd",   &error[..],                      400,    "without a body"),
-        ("200 OK",             "zstd",   &gzipped[..],                    502,    "nobody asked for"),
+        ("200 OK",             "zstd",   &gzipped[..],                    502,    "unexpected Content-Encoding"),
         ("200 OK",             "gzip",   &gzipped[..gzipped.len() - 20],  502,    "packer"),
         ("200 OK",             "br",     &gzipped[..],                    502,    "packer"),
         ("200 OK",             "gzip",   &bomb[..],                       502,    "packer"),

@@ -275,7 +275,7 @@ spec: {{user: alice, jwt: {{issuer: \"https://id.test\", subject: a1}}}}
         ("guarded", token(&key_pair(), "1", &claims("a1")),   Err("signature"),              "forged"),
         ("guarded", token(&pair, "2", &claims("a1")),         Err("key"),                    "an unknown key"),
         ("guarded", token(&pair, "3", &claims("a1")),         Err("key"),                    "another one"),
-        ("guarded", token(&pair, "1", &for_others),           Err("for others"),             "for others"),
+        ("guarded", token(&pair, "1", &for_others),           Err("audience"),               "for others"),
         ("guarded", token(&pair, "1", &over),                 Err("expired"),                "over"),
         ("guarded", "sk-1".to_owned(),                        Err("JSON Web Token"),         "a key is no token"),
     ];

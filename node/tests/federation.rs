@@ -123,8 +123,8 @@ async fn wrong_answers_are_told_and_nothing_is_used_after_its_end() {
         // status, body                                     what the log says
         (503, "",                                           "answered 503"),
         (401, r#"{"error": "invalid_client"}"#,             "invalid_client"),
-        (200, "<html>welcome</html>",                       "something else than issuer and token_endpoint"),
-        (200, r#"{"issuer": "https://evil.test", "token_endpoint": "https://evil.test"}"#, "of another issuer"),
+        (200, "<html>welcome</html>",                       "without issuer and token_endpoint"),
+        (200, r#"{"issuer": "https://evil.test", "token_endpoint": "https://evil.test"}"#, "different issuer"),
         (302, "",                                           "answered 302"),
     ];
     for (status, body, told) in slips {

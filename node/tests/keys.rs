@@ -132,10 +132,9 @@ async fn what_is_said_of_the_gateways_own_key_stays_here() {
     let manifest =
         GATEWAY.to_owned() + &openai("one", &quoting.address.to_string()) + &route("all", "", &rules);
     let gateway = Gateway::start(&manifest).await;
-    for (model, status, said) in [
-        ("unknown", 502, "does not take the credential that this gateway has"),
-        ("barred", 403, "REDACTED may not do this"),
-    ] {
+    for (model, status, said) in
+        [("unknown", 502, "rejected the gateway's credential"), ("barred", 403, "REDACTED may not do this")]
+    {
         let answer = gateway.send(&Ask::chat(model)).await.expect(status);
         assert!(answer.text().contains(said) && !answer.text().contains("key-of-the-backend"), "{answer:?}");
     }

@@ -79,13 +79,13 @@ async fn windows_are_refused_when_they_are_applied() {
         ("{every: day, hour: 23, timeZone: Asia/Tokyo}", None),
         ("{rolling: 1h, burst: 10k}",                   None),
         ("{every: day}, reserved: {eu: 2, us: '1'}",    None),
-        ("{every: day, day: 3}",                        Some("day is one of the week with every: week")),
-        ("{every: month, day: Monday}",                 Some("day is one of the week with every: week")),
+        ("{every: day, day: 3}",                        Some("day must be a weekday name")),
+        ("{every: month, day: Monday}",                 Some("day must be a weekday name")),
         ("{every: month, day: 32}",                     Some("must be a day of the month from 1 to 31")),
-        ("{every: hour, hour: 3}",                      Some("hour comes with every: day, week, month or year")),
-        ("{every: month, month: 4}",                    Some("month comes with every: year")),
+        ("{every: hour, hour: 3}",                      Some("hour requires every: day, week, month or year")),
+        ("{every: month, month: 4}",                    Some("month requires every: year")),
         ("{every: day, hour: 24}",                      Some("less than or equal to 23")),
-        ("{lifetime: true, hour: 3}",                   Some("hour comes with every")),
+        ("{lifetime: true, hour: 3}",                   Some("hour requires every")),
     ];
     for (window, refused) in rows {
         let budget = format!(

@@ -62,8 +62,8 @@ async fn a_proxy_may_want_a_login() {
     let cases = [
         // manifest                                                status  what the log says
         (named.clone() + &login("login", "s&cret") + &rest,        200,    ""),
-        (named + &login("login", "wr&ng") + &rest,                 502,    "it does not take this login"),
-        (by_way_of(&proxy, "") + &rest,                            502,    "it wants a login"),
+        (named + &login("login", "wr&ng") + &rest,                 502,    "the credentials were rejected"),
+        (by_way_of(&proxy, "") + &rest,                            502,    "proxy authentication is required"),
     ];
     for (manifest, status, told) in cases {
         let variables = [("RUST_LOG", "tollgate=debug")];

@@ -100,7 +100,11 @@ async fn a_node_whose_log_lost_its_end_says_so_and_catches_up() {
 
     cluster.restart(1).await;
     let node = cluster.nodes[1].as_ref().unwrap();
-    assert!(node.process.output().contains("the Raft log lost its last entries"), "{}", node.process.output());
+    assert!(
+        node.process.output().contains("the Raft log lost its last entries"),
+        "{}",
+        node.process.output()
+    );
     served(node).await;
     assert_eq!(node.booked("sim", 3).await["requests"], 3);
 }

@@ -78,7 +78,7 @@ fn how_its_streams_end() {
         (String::new(),                                                    false,    None,                                       false), // cut off
         (end(json!({"finish_reason": "MAX_TOKENS"})),                      true,     None,                                       true),
         (end(json!({"finish_reason": "ERROR", "error": "no more room"})),  false,    Some((ErrorKind::Upstream, "no more room")), true),
-        (end(json!({"finish_reason": "TIMEOUT"})),                         false,    Some((ErrorKind::Timeout, "the model did not manage to answer")), true),
+        (end(json!({"finish_reason": "TIMEOUT"})),                         false,    Some((ErrorKind::Timeout, "the model failed to generate a response")), true),
     ];
     for (last, complete, failure, well) in rows {
         let stream = [CALL, &last].concat();

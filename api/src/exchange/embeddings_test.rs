@@ -90,18 +90,18 @@ fn what_a_target_cannot_carry_is_refused_by_its_path() {
     #[rustfmt::skip]
     let cases = [
         // target                                   members of the body                          path               reason
-        (&gecko,                                    r#""input":[1,2]"#,                          "input",           "tokens"),
-        (&gecko,                                    r#""input":["a",[1,2]]"#,                    "input[1]",        "tokens"),
-        (&gecko,                                    r#""input":["a",{}]"#,                       "input[1]",        "a text"),
+        (&gecko,                                    r#""input":[1,2]"#,                          "input",           "token IDs"),
+        (&gecko,                                    r#""input":["a",[1,2]]"#,                    "input[1]",        "token IDs"),
+        (&gecko,                                    r#""input":["a",{}]"#,                       "input[1]",        "a string"),
         (&gecko,                                    r#""input":[]"#,                             "input",           "empty"),
         (&gecko,                                    r#""x":1"#,                                  "input",           "missing"),
         (&gecko,                                    r#""input":"a","x":1"#,                      "x",               "no such field"),
         (&gecko,                                    r#""input":"a","encoding_format":"int8""#,   "encoding_format", "int8"),
         (&gecko,                                    r#""input":"a","dimensions":"many""#,        "dimensions",      "expected u64"),
-        (&vertex("gemini-embedding-2"),             r#""input":["a","b"]"#,                      "input",           "one text"),
-        (&bedrock("amazon.titan-embed-text-v2:0"),  r#""input":["a","b"]"#,                      "input",           "one text"),
-        (&bedrock("amazon.titan-embed-text-v1"),    r#""input":"a","dimensions":256"#,           "dimensions",      "one length"),
-        (&bedrock("cohere.embed-english-v3"),       r#""input":"a","dimensions":256"#,           "dimensions",      "one length"),
+        (&vertex("gemini-embedding-2"),             r#""input":["a","b"]"#,                      "input",           "single string"),
+        (&bedrock("amazon.titan-embed-text-v2:0"),  r#""input":["a","b"]"#,                      "input",           "single string"),
+        (&bedrock("amazon.titan-embed-text-v1"),    r#""input":"a","dimensions":256"#,           "dimensions",      "fixed vector size"),
+        (&bedrock("cohere.embed-english-v3"),       r#""input":"a","dimensions":256"#,           "dimensions",      "fixed vector size"),
         (&bedrock("amazon.nova-pro-v1:0"),          r#""input":"a""#,                            "model",           "nova-pro"),
         (&cohere("embed-v4.0"),                     r#""input":"a","input_type":"FACT_VERIFICATION""#, "input_type", "FACT_VERIFICATION"),
     ];

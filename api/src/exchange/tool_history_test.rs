@@ -41,7 +41,13 @@ fn a_function_response_keeps_json_and_media() {
         for media in [&inline, &linked] {
             let body = function_response(media);
             if backend.schema == Schema::AwsBedrock && *media == linked {
-                assert!(backend.prepare(GenerateContent, &body).unwrap_err().message.contains("by URL"));
+                assert!(
+                    backend
+                        .prepare(GenerateContent, &body)
+                        .unwrap_err()
+                        .message
+                        .contains("image URLs are not supported")
+                );
                 continue;
             }
             let sent = backend.sent(GenerateContent, &body).to_string();

@@ -55,7 +55,8 @@ fn rows(page: &mut String, path: &str, schema: &Value) {
             Some("array") => (&field["items"], "[]"),
             _ => (field, ""),
         };
-        let description = field["description"].as_str().unwrap_or_default().replace('|', "\\|").replace('\n', " ");
+        let description =
+            field["description"].as_str().unwrap_or_default().replace('|', "\\|").replace('\n', " ");
         let path = format!("{path}{name}{list}");
         writeln!(page, "| `{path}`{star} | {} | {description} |", type_name(inner, field)).unwrap();
         rows(page, &format!("{path}."), inner);

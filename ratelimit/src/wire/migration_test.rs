@@ -25,7 +25,7 @@ mod v0 {
 
 const BOTH: Form<Nudge> = Form {
     kind: b'N',
-    name: "nudge",
+    name: "notification",
     most_bytes: 64,
     versions: &[(0, |body| bytes::read::<v0::Nudge>(body).map(Nudge::from)), (1, bytes::read)],
 };
@@ -42,7 +42,7 @@ fn an_old_version_is_read_as_the_new_one() {
     assert_eq!(BOTH.decode(&BOTH.encode(&new).expect("short")), Ok(new));
     assert_eq!(
         decode_nudge(&old),
-        Err(WireError::Version { name: "nudge", known: vec![1], got: 0 }),
+        Err(WireError::Version { name: "notification", known: vec![1], got: 0 }),
         "who was never told of the old version refuses it"
     );
 }

@@ -136,7 +136,7 @@ async fn a_newer_snapshot_is_no_reason_to_take_an_older_one() {
     bytes[8] = 9; // The version of the stream.
     std::fs::write(folder.path().join("snapshot-5-3"), bytes).expect("room");
     let why = open(folder.path()).map(|_| ()).expect_err("newer");
-    assert_eq!(why.to_string(), "snapshot-5-3: snapshot, byte 0: version 9 is not known; known is 1");
+    assert_eq!(why.to_string(), "snapshot-5-3: snapshot, byte 0: unsupported version 9, expected 1");
     assert!(path.exists() && folder.path().join("snapshot-5-3").exists(), "nothing was moved");
 }
 

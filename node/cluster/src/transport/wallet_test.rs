@@ -81,7 +81,7 @@ fn what_is_no_batch_is_refused() {
         // message                                   expected
         (Bytes::new(),                               "got 0 bytes"),
         (batch.slice(..4),                           "got 4 bytes"),
-        (batch.slice(..batch.len() - 1),             "a command of version"),
+        (batch.slice(..batch.len() - 1),             "cannot decode command version"),
         (write_down(&nudge()).unwrap(),              "got type 0x4e"),
         (command(&Command::Tick),                    "expected a batch, got another"),
         (command(&two),                              "expected one batch, got 2"),
