@@ -86,7 +86,9 @@ pub fn compile<L: Borrow<Loaded>>(resources: &[L]) -> (Snapshot, Vec<Problem>) {
         rules::compile(&context, route, &mut table, &mut problems);
     }
     let rejected = resources.iter().map(Borrow::borrow).filter(|one| one.is_rejected());
-    table.withhold(rejected.flat_map(Loaded::model_matches).filter_map(|one| rules::read_header(&one).ok()));
+    let unattached = routes.iter().filter(|route| route.hangs.is_empty()).map(|route| route.loaded);
+    let unserved = rejected.chain(unattached).flat_map(Loaded::model_matches);
+    table.withhold(unserved.filter_map(|one| rules::read_header(&one).ok()));
     let context = http_routes::Context { sites: &sites, guards: &guards };
     let mut http = Http::default();
     for route in &http_routes {

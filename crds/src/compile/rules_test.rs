@@ -63,6 +63,7 @@ fn the_most_specific_model_wins_and_header_matches_keep_their_order() {
         (regex(".*"),          exact(),                0), // Gateway API's order
         (regex(".*"),          regex("house-.*"),      0),
         (team(),               models("house-4.1"),    0), // not a match on the model
+        (models("*"),          team(),                 1), // any condition is narrower than none
     ];
     for (first, second, winner) in rows {
         let [first, second] = [first, second].map(|matches| format!("{{{matches}}}"));
@@ -145,6 +146,9 @@ fn the_models_of_a_rejected_route_do_not_fall_to_a_broader_rule() {
         route("AiGatewayRoute", "private", "models: ['house-*']"),
         route("AIGatewayRoute", "private", "models: ['house-*', '*'], backendRef: []"),
         route("AIGatewayRoute", "No_Name", "models: 'house-*'"),
+        route("AIGatewayRoute", "private", "model: ['house-*']"),
+        route("AIGatewayRoute", "private", "Models: ['house-*']"),
+        route("AIGatewayRoute", "private", "models: ['house-*']").replace("{name: g}", "{name: typo}"),
     ] {
         let (snapshot, _) = compile(&parse("in.yaml", &[BASE, &public, &private].concat(), &|_| None).0);
         let is_served = |model| snapshot.routes.find(0, "localhost", model, &HeaderMap::new()).is_some();

@@ -147,9 +147,14 @@ impl Loaded {
         }
     }
 
+    /// The names in the `models` of all rules of a route, even if the route is rejected.
+    pub fn model_names(&self) -> impl Iterator<Item = &str> {
+        self.models.iter().flatten().map(String::as_str)
+    }
+
     /// The header matches that the route's `models` expand to, even if the route is rejected.
     pub(crate) fn model_matches(&self) -> impl Iterator<Item = HttpHeaderMatch> {
-        self.models.iter().flatten().filter_map(|name| serde_json::from_value(short::header(name)).ok())
+        self.model_names().filter_map(|name| serde_json::from_value(short::header(name)).ok())
     }
 
     /// Whether the object comes from the Kubernetes API server, where everything that it refers to must exist.

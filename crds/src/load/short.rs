@@ -42,8 +42,12 @@ pub(super) fn complete(object: &mut Value, lines: &Lines) {
 
 /// The names in each rule's `models`. Call it before `expand`, which replaces the field.
 pub(super) fn models(object: &Value) -> Vec<Vec<String>> {
-    let names =
-        |rule: &Value| listed(&rule["models"]).iter().filter_map(Value::as_str).map(str::to_owned).collect();
+    // A misspelled field rejects the route, and its models must still be kept from broader rules.
+    let is_models = |field: &str| ["models", "model"].iter().any(|name| field.eq_ignore_ascii_case(name));
+    let names = |rule: &Value| {
+        let fields = rule.as_object().into_iter().flatten().filter(|(field, _)| is_models(field));
+        fields.flat_map(|(_, names)| listed(names)).filter_map(Value::as_str).map(str::to_owned).collect()
+    };
     listed(&object["spec"]["rules"]).iter().map(names).collect()
 }
 

@@ -53,6 +53,11 @@ impl Specificity {
         self.shape == Shape::Exact
     }
 
+    /// Whether this is `models: ["*"]`.
+    pub(super) fn is_any_model(self) -> bool {
+        self.syntax == MatchSyntax::Models && matches!(self.shape, Shape::Wildcard(0, _))
+    }
+
     /// Whether this match takes precedence over one that is ranked before it.
     pub(super) fn overrides(self, earlier: Self) -> bool {
         let is_narrower = match (self.shape, earlier.shape) {

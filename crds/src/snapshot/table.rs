@@ -242,7 +242,11 @@ impl TableBuilder {
 
     /// Ranks and indexes the entries. The sort is stable, so ties keep their insertion order.
     pub(crate) fn build(mut self) -> RouteTable {
-        self.entries.sort_by_key(|entry| std::cmp::Reverse(entry.headers.len()));
+        self.entries.sort_by_cached_key(|entry| {
+            // `models: ["*"]` matches every request, so it ranks below any real condition.
+            let is_any = Specificity::of(&entry.headers, entry.syntax).is_some_and(Specificity::is_any_model);
+            (std::cmp::Reverse(entry.headers.len()), is_any)
+        });
         let mut table = RouteTable { rules: self.rules, withheld: self.withheld, ..RouteTable::default() };
         for (rank, entry) in self.entries.into_iter().enumerate() {
             insert(&mut table, rank, entry);

@@ -193,6 +193,9 @@ impl Wanted {
             btree_map::Entry::Occupied(_) => {
                 let what = "a name that is unique for this kind (the first resource is used)";
                 self.problems.push(one.problem("metadata.name", one.name.to_string(), what));
+                // The duplicate may be a stored resource whose name was edited by mistake.
+                self.unread.insert(one.written().file.clone());
+                self.resources.extend(blocker_for(&one).map(|blocker| (key_of(&blocker), blocker)));
             }
             btree_map::Entry::Vacant(free) => _ = free.insert(one),
         }
@@ -231,6 +234,19 @@ impl Wanted {
         };
         self.unread.contains(file) || self.unclear.contains(&name_of(key)) || texts.iter().any(below)
     }
+}
+
+/// A rejected route with the models of `duplicate`. The store cannot hold two routes of one name, and without this one, a
+/// broader rule would serve these models.
+fn blocker_for(duplicate: &Loaded) -> Option<Loaded> {
+    let models: Vec<&str> = duplicate.model_names().collect();
+    let route = serde_json::json!({
+        "kind": duplicate.kind,
+        "metadata": {"namespace": duplicate.name.namespace, "name": format!("{}_duplicate", duplicate.name.name)},
+        "spec": {"rules": [{"models": models}]},
+    });
+    let (mut loaded, _) = tollgate_crds::parse(&duplicate.written().file, &route.to_string(), &|_| None);
+    loaded.pop().filter(|_| !models.is_empty())
 }
 
 /// Whether the resource came from this file, or from a file in this directory.

@@ -263,6 +263,29 @@ fn of_two_with_one_name_the_first_counts() {
 }
 
 #[test]
+fn a_duplicate_route_name_never_sends_its_models_to_a_broader_rule() {
+    let route = |name: &str, models: &str| {
+        format!(
+            "---\nkind: AIGatewayRoute\nmetadata: {{name: {name}}}\n\
+             spec: {{parentRefs: [{{name: g}}], rules: [{{models: ['{models}'], backendRefs: [{{name: b}}]}}]}}\n"
+        )
+    };
+    let mut holdings = Holdings::new();
+    for (second_name, expected, why) in [
+        ("public", None, "it was never valid"),
+        ("private", Some("private"), "fixed"),
+        ("public", Some("private"), "a bad edit keeps the last valid version"),
+    ] {
+        let text = route("public", "*") + &route(second_name, "house-*");
+        take(&mut holdings, &[base(), ("routes.yaml", Ok(text))]);
+        let routes = revise(&holdings).snapshot.routes;
+        let route_of =
+            |model| Some(&*routes.find(0, "localhost", model, &http::HeaderMap::new())?.route.name);
+        assert_eq!((route_of("house-1"), route_of("gpt-5")), (expected, Some("public")), "{why}");
+    }
+}
+
+#[test]
 fn a_version_to_go_back_to_is_kept_only_while_it_is_needed() {
     let mut holdings = Holdings::new();
     let a = |text: String| ("a.yaml", Ok(text));
