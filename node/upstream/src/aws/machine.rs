@@ -50,8 +50,7 @@ async fn ask_container(around: &Surroundings, url: &str) -> Result<Found, String
     let uri: Uri = url.parse().map_err(|error| format!("invalid credentials URL {url}: {error}"))?;
     // Never send the token unencrypted to a remote host.
     let host = uri.host().unwrap_or_default();
-    let is_near = ["localhost", "[::1]"].contains(&host) || host.starts_with("127.");
-    if uri.scheme_str() != Some("https") && !is_near && !CONTAINER_HOSTS.contains(&host) {
+    if uri.scheme_str() != Some("https") && !is_loopback(host) && !CONTAINER_HOSTS.contains(&host) {
         return Err(format!("{url} must use https, loopback or a container agent address"));
     }
     let token = match around.variable("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE") {
@@ -132,4 +131,18 @@ fn read(json: &str) -> Result<Found, String> {
         },
         until_s: answer.expiration.as_deref().map(seconds).transpose()?,
     })
+}
+
+fn is_loopback(host: &str) -> bool {
+    let address = host.trim_matches(['[', ']']).parse::<std::net::IpAddr>();
+    host == "localhost" || address.is_ok_and(|address| address.is_loopback())
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_host_name_that_looks_like_a_loopback_address_is_remote() {
+        let hosts = ["localhost", "127.0.0.2", "[::1]", "127.example", "127.0.0.1.example"];
+        assert_eq!(hosts.map(super::is_loopback), [true, true, true, false, false]);
+    }
 }
