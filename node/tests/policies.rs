@@ -148,7 +148,7 @@ async fn what_a_program_was_to_look_at_is_not_served_without_it() {
         let is_told = !name.starts_with("ai-");
         until(why, async || {
             let told = gateway.shown("/v1/status").await["config"]["problems"].to_string();
-            let is_in_force = told.contains("no programs that look at requests") == is_told;
+            let is_in_force = told.contains("no extensions") == is_told;
             (is_in_force && gateway.send(&Ask::chat("checked")).await.status == checked).then_some(())
         })
         .await;
