@@ -66,7 +66,7 @@ async fn validate_names_file_line_and_field() {
         GATEWAY.to_owned() + &openai("one", "127.0.0.1:1") + &route("all", "", &rule("m", "{name: one}", ""));
     let good = file("good.yaml", &good);
     let (code, output) = Process::run(&["validate", "-f", &good], &[]).await;
-    assert_eq!((code, output.as_str()), (0, "6 resources, no problem"));
+    assert_eq!((code, output.as_str()), (0, "6 resources, no problems"));
 
     let unknown_field = "apiVersion: v1\nkind: Secret\nmetadata: {name: s}\nstringDatas: {a: b}\n";
     let dangling = GATEWAY.to_owned() + &route("all", "", &rule("m", "{name: absent}", ""));
@@ -91,7 +91,7 @@ async fn validate_names_file_line_and_field() {
     let more = file("more.yaml", "apiVersion: v1\nkind: Secret\nmetadata: {name: s}\nstringData: {a: b}\n");
     for arguments in [["validate", "-f", &good, &more].as_slice(), &["validate", "-f", &good, "-f", &more]] {
         let (code, output) = Process::run(arguments, &[]).await;
-        assert_eq!((code, output.as_str()), (0, "7 resources, no problem"), "{arguments:?}");
+        assert_eq!((code, output.as_str()), (0, "7 resources, no problems"), "{arguments:?}");
     }
     let empty = tempfile::tempdir().unwrap();
     let named = empty.path().to_str().unwrap();
@@ -109,7 +109,7 @@ async fn validate_names_file_line_and_field() {
                     protocol: HTTP, port: 1}]\r";
     let (code, output) = Process::run(&["validate", "-f", &file("remarked.yaml", remarked)], &[]).await;
     assert!(
-        code == 0 && output.contains("remarked.yaml:5: ") && output.contains("no problem, 1 remark"),
+        code == 0 && output.contains("remarked.yaml:5: ") && output.contains("no problems, 1 warning"),
         "{output}"
     );
     let (code, output) = Process::run(&["validate", "-f", "nowhere.yaml"], &[]).await;
@@ -150,8 +150,8 @@ async fn starts_that_are_refused_say_why() {
     #[rustfmt::skip]
     let cases: [(Words<'_>, Variables<'_>, i32, Words<'_>); 8] = [
         // arguments                            variables                  code  words
-        (&["--admin", "127.0.0.1:0", "-f", broken], &[],                      1, &["broken.yaml", "nothing in"]),
-        (&["--admin", "127.0.0.1:0", "-f", "nowhere.yaml"], &[],              1, &["nowhere.yaml", "nothing in"]),
+        (&["--admin", "127.0.0.1:0", "-f", broken], &[],                      1, &["broken.yaml", "no usable configuration in"]),
+        (&["--admin", "127.0.0.1:0", "-f", "nowhere.yaml"], &[],              1, &["nowhere.yaml", "no usable configuration in"]),
         (&["--admin", "0.0.0.0:0"],             &[],                          1, &["--admin 0.0.0.0:0", "TOLLGATE_ADMIN_TOKEN"]),
         (&["--admin", "127.0.0.1:0"],           &[azure],                     1, &["AZURE_OPENAI_ENDPOINT", "OPENAI_API_VERSION"]),
         (&["--admin", "127.0.0.1:0"],           &[("OPENAI_API_KEY", "k"), ("OPENAI_BASE_URL", "ftp://x")], 1, &["OPENAI_BASE_URL", "ftp://x"]),

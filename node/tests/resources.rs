@@ -64,7 +64,7 @@ async fn what_is_applied_is_served_on_every_node() {
         Gateway::with(Settings { arguments: &join, variables: &joining, ..Settings::default() }).await;
 
     let (code, output) = tollgate(&first.admin, &["apply", "-f", file, "--dry-run"]).await;
-    assert!(code == 0 && output.contains("AIGatewayRoute default/all created (tried only)"), "{output}");
+    assert!(code == 0 && output.contains("AIGatewayRoute default/all created (dry run)"), "{output}");
     listed(&first.client, "tollgate-demo", true).await;
     let (code, output) = tollgate(&first.admin, &["apply", "-f", file]).await;
     assert!(code == 0 && output.contains("AIGatewayRoute default/all created"), "{output}");
