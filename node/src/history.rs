@@ -1,4 +1,4 @@
-//! The node's side of [`tollgate_ledger`]: what is started for it, and what other nodes are answered.
+//! Starts the background tasks of [`tollgate_ledger`] and handles ledger queries from other nodes.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -20,15 +20,16 @@ use crate::config::Config;
 use crate::member::Member;
 use crate::settings::{Keeping, Run};
 
-/// What this node keeps of the past.
+/// This node's ledger archive and incident records.
 pub(crate) struct History {
     pub(crate) cluster: Cluster,
     pub(crate) archiver: Arc<Archiver>,
     pub(crate) incidents: Arc<Incidents>,
     pub(crate) exhausted: Arc<Exhausted>,
-    /// How many volumes are exported, if this node exports.
+    /// The number of exported volumes, if this node exports them.
     pub(crate) exported: Option<Arc<AtomicUsize>>,
-    /// Follows the cluster's format, so that requests need not look at the state.
+    /// Caches whether the cluster's data format allows all ledger columns, so that requests need not read the
+    /// replicated state.
     is_detailed: Arc<AtomicBool>,
 }
 
@@ -69,7 +70,7 @@ impl History {
         })
     }
 
-    /// Whether rows may have all columns: older programs would take them for parts of names.
+    /// Whether ledger rows may use all columns. Older versions would misread the extra columns as parts of names.
     pub(crate) fn is_detailed(&self) -> bool {
         self.is_detailed.load(Ordering::Relaxed)
     }

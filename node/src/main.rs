@@ -1,7 +1,7 @@
-//! `tollgate`: one binary for everything. This file only hands over to the command that was typed.
+//! The `tollgate` binary. This file only dispatches to the subcommands.
 //!
-//! Read on in [`request`] for the way of a request, in [`config`] for the way of a manifest, and in [`wiring`] for how
-//! the two are put together.
+//! See [`request`] for request handling, [`config`] for configuration loading, and [`wiring`] for how a node combines
+//! them.
 
 mod admin;
 mod commands;

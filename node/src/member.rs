@@ -15,15 +15,15 @@ use tollgate_cluster::wallet::clock;
 
 use crate::usage_stats::AllHabits;
 
-/// See the file's purpose.
+/// The cluster node, its wallet and the runtime that runs them.
 pub(crate) struct Member {
     pub(crate) node: Node,
     pub(crate) wallet: Arc<Wallets>,
-    /// What answers are like.
+    /// Usage statistics of past responses.
     pub(crate) habits: AllHabits,
     runtime: Runtime,
     data: PathBuf,
-    /// It was told to leave for good.
+    /// Set when the node is asked to leave the cluster permanently.
     leaves: watch::Sender<bool>,
 }
 
@@ -33,58 +33,58 @@ impl Member {
         Self { node, wallet, habits: AllHabits::default(), runtime, data, leaves: watch::Sender::new(false) }
     }
 
-    /// Where its tasks run.
+    /// The runtime for cluster tasks.
     pub(crate) fn runtime(&self) -> &Handle {
         self.runtime.handle()
     }
 
-    /// How many nodes serve, as far as this one knows.
+    /// The number of live nodes known through gossip, including this one.
     pub(crate) fn nodes(&self) -> u64 {
         let others = self.node.gossip().peers().borrow().keys().filter(|id| **id != self.node.id()).count();
         others as u64 + 1
     }
 
-    /// Why this node can't admit, if so.
+    /// The failure that prevents this node from admitting requests, if any.
     pub(crate) fn failure(&self) -> Option<String> {
         self.wallet.failure().or_else(|| self.node.failure())
     }
 
-    /// Why this node can agree on nothing with the others, if so.
+    /// The reason why this node cannot reach consensus with the others, if any.
     pub(crate) fn cut_off(&self) -> Option<String> {
         self.node.cut_off().or_else(|| {
-            // Whom it hears may not hear it.
+            // A partition can be one-way: this node may receive from a leader that it cannot reach.
             let silence = self.wallet.current().unanswered();
             let is_long = silence > LEADER_SILENCE.0 + LEADER_SILENCE.1 * self.node.round_trip();
-            is_long.then(|| format!("the leader has not answered for {} s", silence.as_secs()))
+            is_long.then(|| format!("the leader has not responded for {} s", silence.as_secs()))
         })
     }
 
-    /// Has the node stop and never come back.
+    /// Asks the node to stop and leave the cluster permanently. Fails if it is the only voter.
     pub(crate) fn ask_to_leave(&self) -> Result<(), String> {
         let metrics = self.node.metrics();
         let voters: Vec<u64> = metrics.membership_config.membership().voter_ids().collect();
         if voters == [self.node.id()] {
             return Err(
-                "this node alone holds what the cluster knows: another one has to vote first".to_owned()
+                "this node is the only voter: promote another node before it leaves".to_owned()
             );
         }
-        self.leaves.send_replace(true); // A node that is still starting looks later.
+        self.leaves.send_replace(true); // A node that is still starting reads this later.
         Ok(())
     }
 
-    /// Returns once the node was told to leave.
+    /// Waits until the node is asked to leave.
     pub(crate) async fn told_to_leave(&self) {
         let mut leaves = self.leaves.subscribe();
         let _the_sender_is_ours = leaves.wait_for(|leaves| *leaves).await;
     }
 
-    /// What has ended here and comes back with a new start alone, if one would go well: while its disk is full, this node is worth
-    /// more as it is.
+    /// Returns a failure that only a restart can repair. Returns `None` while the disk is full, because a restart would
+    /// fail and the node is more useful running.
     pub(crate) fn ended(&self) -> Option<String> {
         self.node.failure().filter(|_| has_room(&self.data))
     }
 
-    /// Returns once there is such a thing.
+    /// Waits until `restart_reason` returns a failure.
     pub(crate) async fn to_be_started_anew(&self) -> String {
         loop {
             sleep(LOOK_FOR_FAILURE).await;
@@ -94,19 +94,20 @@ impl Member {
         }
     }
 
-    /// Says to the others that it takes no more requests.
+    /// Announces through gossip that this node accepts no more requests.
     pub(crate) fn say_draining(&self) {
         let duty = if *self.leaves.borrow() { Duty::Leaving } else { Duty::Draining };
         self.node.gossip().say_duty(duty);
     }
 
-    /// Tells what is left to tell, hands over what it leads, and ends. Others may still hold it; they are not served any more.
+    /// Reports outstanding usage, transfers leadership and stops the node. Remaining references to the member are no
+    /// longer served.
     pub(crate) fn stop(&self, within: Duration) {
         self.runtime.block_on(async {
             if self.node.failure().is_some() {
-                self.wallet.abandon().await; // Nothing can be told from here; the next start does it.
+                self.wallet.abandon().await; // A failed node reports its usage at the next start.
             } else if !self.wallet.drain(within).await {
-                tracing::warn!("not everything was told to the cluster; the next start does it");
+                tracing::warn!("some usage was not reported to the cluster; it will be at the next start");
             }
             if *self.leaves.borrow() {
                 self.leave().await;
@@ -115,7 +116,7 @@ impl Member {
         });
     }
 
-    /// Waits until it does not vote any more, and has itself forgotten.
+    /// Waits until this node is no longer a voter, then removes it from the cluster.
     async fn leave(&self) {
         self.node.gossip().say_duty(Duty::Leaving);
         self.node.hand_over().await;
@@ -125,19 +126,19 @@ impl Member {
         }
         if self.node.votes() {
             tracing::error!(
-                "this node still votes, and stays a member: forget it once others can replace it"
+                "this node is still a voter and remains a member; run `tollgate node forget` once it can be replaced"
             );
             return;
         }
         let farewell = Farewell { node: self.node.id(), at: clock::stamp() };
         match self.node.forward().write_again(Proposal::Forget(farewell), LEAVE).await {
-            Ok(_) => tracing::info!("left the cluster for good: its data folder is of no more use"),
-            Err(error) => tracing::error!("the cluster was not told that this node left: {error}"),
+            Ok(_) => tracing::info!("left the cluster permanently; the data folder is no longer needed"),
+            Err(error) => tracing::error!("cannot remove this node from the cluster: {error}"),
         }
     }
 }
 
-/// Whether a file of some size can be written there. A disk that fails says so only at the sync.
+/// Tests whether `DISK_PROBE_BYTES` can be written in `folder`. A failing disk may report the error only on sync.
 fn has_room(folder: &Path) -> bool {
     let file = folder.join("room");
     let is_written =
@@ -145,13 +146,13 @@ fn has_room(folder: &Path) -> bool {
     std::fs::remove_file(&file).is_ok() && is_written
 }
 
-/// More than a start needs.
+/// More disk space than a start needs.
 const ROOM: usize = 8 * 1024 * 1024;
-/// Longer than a new leader takes: so long, and so many round trips.
+/// A fixed time plus a number of round trips. The sum is longer than a leader election.
 const LEADER_SILENCE: (Duration, u32) = (Duration::from_secs(3), 5);
 const LOOK_FOR_FAILURE: Duration = Duration::from_secs(2);
 
-/// A node that leaves is no voter by then.
+/// Timeout for each step of leaving: losing the vote, and being removed.
 const LEAVE: Duration = Duration::from_secs(30);
-/// Between two looks.
+/// How often a leaving node checks whether it is still a voter.
 const LOOK: Duration = Duration::from_millis(100);

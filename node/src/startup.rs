@@ -20,24 +20,24 @@ use crate::kubernetes::{Entry, JoinSecret};
 use crate::member::Member;
 use crate::settings::{DEFAULT_CLUSTER, Run};
 
-/// Consensus, gossip and the wallet's task share these.
+/// Worker threads shared by consensus, gossip and the wallet's task.
 const THREADS: usize = 2;
 const MIN_FREE_BYTES: u64 = 1024 * 1024;
 const DISK_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Starts the member: as the node of its data folder, the first of a new cluster, or a newcomer to one. Blocks until it may spend.
+/// Resumes from the data folder, creates a cluster or joins one. Blocks until the wallet is ready.
 /// Also returns the Kubernetes Secret that holds the join token, if one is configured.
 pub(crate) fn start(run: &Run, starting: &Starting) -> Result<(Member, Option<JoinSecret>), String> {
     let admin = starting.admin.local_addr().map_err(|error| error.to_string())?;
     let mut runtime = Builder::new_multi_thread();
     let runtime = runtime.worker_threads(THREADS).thread_name("cluster").enable_all().build();
-    let runtime = runtime.map_err(|error| format!("no runtime for the cluster: {error}"))?;
+    let runtime = runtime.map_err(|error| format!("cannot start the cluster runtime: {error}"))?;
     let data = run.data()?;
     let mut token = JoinToken::given(run.join_token.as_deref(), run.join_token_file.as_deref())?;
     let mut join = run.join.clone();
     let secret = run.join_secret.as_deref().map(|name| runtime.block_on(JoinSecret::of(name))).transpose()?;
-    // A node that belongs to a cluster starts without asking: the API server may be away. And before the door is open:
-    // who only waits must not look like one who serves.
+    // An existing member skips the Secret, because the API server may be down. A new node reads it before opening the
+    // cluster port, so that it does not look like a running member while it waits.
     if let Some(secret) = secret.as_ref().filter(|_| !Home::is_in(&data)) {
         match runtime.block_on(unless_stopped(secret.entry(run)))? {
             Entry::Found => join.clear(),
@@ -80,24 +80,24 @@ pub(crate) fn start(run: &Run, starting: &Starting) -> Result<(Member, Option<Jo
     Ok((Member::new(node, wallet, runtime, data), secret))
 }
 
-/// Returns once the disk is not full. A start would only fail before.
+/// Waits until the disk has free space, because starting on a full disk would fail.
 async fn room(folder: &Path) {
     while files::free_bytes(folder).is_some_and(|free| free < MIN_FREE_BYTES) {
         sleep(DISK_POLL_INTERVAL).await;
     }
 }
 
-/// Others may be long in coming.
+/// Runs `starting` unless a stop signal arrives first. Waiting for other nodes can take a long time.
 async fn unless_stopped<T>(starting: impl Future<Output = Result<T, String>>) -> Result<T, String> {
     let stop = told_to_stop()?;
     tokio::select! {
         started = starting => started,
-        () = stop => Err("stopped before it was part of a cluster".to_owned()),
+        () = stop => Err("stopped before joining a cluster".to_owned()),
     }
 }
 
-/// The default port may be another node's: this one takes any other then, and says so. A port that was asked for is
-/// insisted on.
+/// Binds the cluster port. If the default port is in use, any free port is used instead. An explicit `--cluster`
+/// address has no fallback.
 fn door(run: &Run) -> Result<Door, String> {
     let failed = |address: SocketAddr| move |error: io::Error| format!("--cluster {address}: {error}");
     if let Some(address) = run.cluster {

@@ -1,7 +1,7 @@
-//! How a node is put together, started and stopped.
+//! Assembles, starts and stops a node.
 //!
 //! ```text
-//! settings ─▶ telemetry ─▶ member of a cluster ─▶ configuration ─▶ gateway ─▶ admin (its own thread) ─▶ doors ─▶ SIGTERM ─▶ drain
+//! settings ─▶ telemetry ─▶ cluster member ─▶ configuration ─▶ gateway ─▶ admin (its own thread) ─▶ listeners ─▶ SIGTERM ─▶ drain
 //! ```
 
 use std::net::SocketAddr;
@@ -42,23 +42,23 @@ use crate::startup;
 use crate::telemetry::metrics::{Gauges, Metrics};
 use crate::telemetry::{AccessLog, Sink, Telemetry};
 
-/// Why a node has ended.
+/// Why a node stopped.
 pub(crate) enum Ended {
-    /// It was told to.
+    /// It received a stop signal or was asked to leave.
     Told,
-    /// A new start mends it.
+    /// It had a failure that a restart repairs.
     ToBeStartedAnew,
 }
 
-/// Runs a node until it is told to stop.
+/// Runs a node until it is stopped or needs a restart.
 pub(crate) fn run(settings: &Run) -> Result<Ended, String> {
-    // Only what is rare runs here: accepting, following the configuration. Requests run on the workers.
+    // This runtime only accepts connections and watches the configuration. Requests run on the workers.
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
-        .map_err(|error| format!("no runtime: {error}"))?;
+        .map_err(|error| format!("cannot start the async runtime: {error}"))?;
     let started = Instant::now();
-    // Signals are heard before anything is served, so that a stop is never missed.
+    // Install the signal handlers before serving, so that a stop signal is never missed.
     let stop = runtime.block_on(async { told_to_stop() })?;
     let _a_failed_write_tells = runtime.block_on(async { signal(SignalKind::from_raw(FILE_TOO_LARGE)) });
     let doors = runtime.block_on(async { Doors::bind(settings) })?;
@@ -78,7 +78,7 @@ pub(crate) fn run(settings: &Run) -> Result<Ended, String> {
             () = stop => Ended::Told,
             () = member.told_to_leave() => Ended::Told,
             failure = member.to_be_started_anew() => {
-                tracing::error!("this node is started anew, which mends it: {failure}");
+                tracing::error!("restarting to recover from a failure: {failure}");
                 Ended::ToBeStartedAnew
             }
         };
@@ -91,26 +91,26 @@ pub(crate) fn run(settings: &Run) -> Result<Ended, String> {
     outcome
 }
 
-/// A start during which the disk filled up is tried again.
+/// Requests a restart if startup failed because the disk was full.
 async fn again_if_full(why: String, stop: impl Future<Output = ()>) -> Result<Ended, String> {
     if !why.contains(&std::io::Error::from_raw_os_error(NO_SPACE).to_string()) {
         return Err(why);
     }
-    tracing::error!("this node is started anew: {why}");
+    tracing::error!("restarting because the disk is full: {why}");
     let stopped = tokio::time::timeout(Duration::from_secs(1), stop).await;
     Ok(if stopped.is_ok() { Ended::Told } else { Ended::ToBeStartedAnew })
 }
 
 /// ENOSPC.
 const NO_SPACE: i32 = 28;
-/// SIGXFSZ: a limit to the size of files ends one write, with an error, and not the node.
+/// SIGXFSZ. It is handled so that a file size limit fails the write instead of killing the node.
 const FILE_TOO_LARGE: i32 = 25;
-/// After requests have ended, the cluster is told of them.
+/// Time allowed for reporting usage to the cluster after draining.
 const STOP: Duration = Duration::from_secs(10);
-/// Of the requests that may run, this part may wait long for what others hold.
+/// One in this many request slots may wait longer for budget that other requests have reserved.
 const PATIENT: u64 = 4;
 
-/// The addresses of this node, taken before anything else is begun: a typing error is told at once.
+/// The client and admin listeners. They are bound first, so that a wrong address fails immediately.
 struct Doors {
     clients: TcpListener,
     admin: std::net::TcpListener,
@@ -133,14 +133,14 @@ impl Doors {
     }
 }
 
-/// A node that serves.
+/// A running node.
 struct Node {
     tasks: Tasks,
     workers: Workers,
     telemetry: Arc<Telemetry>,
     drain: watch::Sender<bool>,
     _follower: Follower,
-    /// Nobody waits for these: they serve until the very end.
+    /// Tasks that run until the process exits and are not drained.
     _background: Tasks,
 }
 
@@ -158,7 +158,7 @@ impl Node {
         let (prometheus, gauges) = (metrics.handle(), metrics.gauges());
         let (tasks, background) = (Tasks::default(), Tasks::default());
         let count = std::thread::available_parallelism().map_or(1, usize::from);
-        let workers = Workers::start(count).map_err(|error| format!("no workers: {error}"))?;
+        let workers = Workers::start(count).map_err(|error| format!("cannot start the worker threads: {error}"))?;
         let config = Config::default();
         let store = Arc::new(Store::new(Arc::clone(&member), config::offered()));
         let upstreams = upstreams(settings, count, &member);
@@ -214,7 +214,7 @@ impl Node {
             join_secret,
             room: admin::Room::default(),
         };
-        // Who asks meanwhile is told that this node is not ready.
+        // The admin API reports "not ready" until startup finishes.
         open_admin(admin_door, shown)?;
         let follower = setup.start()?;
         refuse_nothing(settings, &config)?;
@@ -223,15 +223,15 @@ impl Node {
         Ok(Self { tasks, workers, telemetry, drain, _follower: follower, _background: background })
     }
 
-    /// Running answers finish, up to `limit`; nothing new is accepted. What is cut off is settled all the same.
+    /// Stops accepting requests and waits up to `limit` for those in flight. Aborted requests are still settled.
     async fn drain(self, limit: Duration) {
         tracing::info!(
             limit_s = limit.as_secs(),
-            "draining: running answers finish, nothing new is accepted"
+            "draining: finishing in-flight requests and accepting no new ones"
         );
         let _everybody_hears = self.drain.send(true);
         if tokio::time::timeout(limit, self.tasks.ended()).await.is_err() {
-            tracing::warn!("the time for draining is over; what still runs is cut off");
+            tracing::warn!("drain timeout expired; aborting the remaining requests");
         }
         self.workers.stop();
         self.telemetry.flush();
@@ -249,7 +249,7 @@ fn open_admin(door: std::net::TcpListener, shown: Admin) -> Result<(), String> {
     std::thread::Builder::new()
         .name("admin".to_owned())
         .spawn(move || admin::serve(door, shown))
-        .map_err(|error| format!("no thread for the admin API: {error}"))?;
+        .map_err(|error| format!("cannot start the admin API thread: {error}"))?;
     tracing::info!("admin on http://{address}");
     Ok(())
 }
@@ -272,16 +272,16 @@ fn bind(flag: &str, address: SocketAddr) -> Result<TcpListener, String> {
     listen::bind(address).map_err(|error| format!("{flag} {address}: {error}"))
 }
 
-/// A start on which nothing at all loaded is a mistake that is better seen at once.
+/// Fails startup if the configuration files have problems and nothing was loaded from them.
 fn refuse_nothing(settings: &Run, config: &Config) -> Result<(), String> {
     let config = config.latest();
     if settings.files().is_empty() {
-        return Ok(()); // What is in the store may be mended there.
+        return Ok(()); // Stored resources can be fixed through the admin API.
     }
     let nothing = config.snapshot.backends.is_empty() && config.snapshot.listeners.is_empty();
     if nothing && !config.problems.is_empty() {
         let files: Vec<String> = settings.files().iter().map(|path| path.display().to_string()).collect();
-        return Err(format!("nothing in {} could be used; see the problems above", files.join(", ")));
+        return Err(format!("no usable configuration in {}; see the problems above", files.join(", ")));
     }
     Ok(())
 }
@@ -300,7 +300,7 @@ fn peer_handler(gateway: &Gateway) -> Knows {
     })
 }
 
-/// What serves is said there, and until it is nothing does.
+/// With Kubernetes, no default routes are generated: nothing is served until it is configured.
 fn given_beside_kubernetes(settings: &Run) -> Given {
     Given { files: settings.files(), made: String::new() }
 }
@@ -322,7 +322,7 @@ fn given(settings: &Run, background: &Spawner) -> Result<Given, String> {
     let made = environment::manifests(&|name| std::env::var(name).ok(), address)?;
     let providers =
         if made.providers.is_empty() { "none (no key is set)".to_owned() } else { made.providers.join(", ") };
-    tracing::info!(%providers, demo = environment::DEMO_MODEL, "routes made from the environment");
+    tracing::info!(%providers, demo = environment::DEMO_MODEL, "routes generated from the environment");
     Ok(Given { files, made: made.manifest })
 }
 
@@ -330,7 +330,7 @@ fn limits(settings: &Run) -> Result<Limits, String> {
     let Run { max_body, body_memory, .. } = *settings;
     if body_memory < max_body {
         return Err(format!(
-            "--body-memory {body_memory} is less than --max-body {max_body}: a body of that size would never find room"
+            "--body-memory {body_memory} is less than --max-body {max_body}: a body of that size could never be buffered"
         ));
     }
     let patient = usize::try_from(settings.max_running / PATIENT).unwrap_or(usize::MAX);

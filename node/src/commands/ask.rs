@@ -1,4 +1,4 @@
-//! One question to a node's admin API.
+//! The CLI's blocking client for a node's admin API.
 
 use std::time::Duration;
 
@@ -11,23 +11,23 @@ use hyper_util::rt::TokioExecutor;
 
 use crate::settings::Ask;
 
-/// An answer that takes longer is given up.
+/// Timeout for a whole request, including the response body.
 const TIMEOUT: Duration = Duration::from_mins(1);
-/// The longest answer.
+/// Maximum size of a response body.
 const MOST_BYTES: usize = 256 << 20;
 
-/// What is sent along.
+/// A request body and its content type.
 pub(super) struct Message {
     pub(super) kind: &'static str,
     pub(super) body: Bytes,
 }
 
-/// Asks, and returns what came: the text, or why there is none.
+/// Sends a request without a body. Returns the response body or an error message.
 pub(super) fn ask(whom: &Ask, method: Method, path: &str) -> Result<String, String> {
     tell(whom, method, path, None)
 }
 
-/// The same with something to tell.
+/// Like `call_admin`, with an optional request body.
 pub(super) fn tell(
     whom: &Ask,
     method: Method,
@@ -37,14 +37,14 @@ pub(super) fn tell(
     deliver(whom, method, path, message)?.taken(whom)
 }
 
-/// What a node answered.
+/// A response of the admin API.
 pub(super) struct Answer {
     status: StatusCode,
     text: String,
 }
 
 impl Answer {
-    /// The text, or why the node does not do it.
+    /// Returns the body on success, and otherwise the node's error message.
     pub(super) fn taken(self, whom: &Ask) -> Result<String, String> {
         if self.status.is_success() {
             return Ok(self.text);
@@ -53,7 +53,7 @@ impl Answer {
     }
 }
 
-/// The same for who has to know whether there was an answer at all: an error is that there was none.
+/// Sends a request and returns the response, whatever its status. An error means that no complete response arrived.
 pub(super) fn deliver(
     whom: &Ask,
     method: Method,
@@ -61,11 +61,11 @@ pub(super) fn deliver(
     message: Option<Message>,
 ) -> Result<Answer, String> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|error| format!("no runtime: {error}"))?;
+    let runtime = runtime.map_err(|error| format!("cannot start the async runtime: {error}"))?;
     let within =
         if path.starts_with("/v1/ledger") { TIMEOUT + tollgate_ledger::query::LONGEST } else { TIMEOUT };
     let asked = async { tokio::time::timeout(within, exchange(whom, method, path, message)).await };
-    runtime.block_on(asked).map_err(|_elapsed| format!("{}: no answer within {within:?}", whom.admin))?
+    runtime.block_on(asked).map_err(|_elapsed| format!("{}: no response within {within:?}", whom.admin))?
 }
 
 async fn exchange(
@@ -90,24 +90,25 @@ async fn exchange(
     let client: Client<HttpConnector, Full<Bytes>> = Client::builder(TokioExecutor::new()).build_http();
     let answer = client.request(request).await.map_err(|error| {
         let cause = std::error::Error::source(&error).map_or(String::new(), |cause| format!(": {cause}"));
-        format!("{admin} can't be asked{cause}; is a node running there?")
+        format!("cannot reach {admin}{cause}; is a node running there?")
     })?;
     let status = answer.status();
     let body = Limited::new(answer.into_body(), MOST_BYTES).collect().await;
-    let body = body.map_err(|error| format!("{admin}: the answer broke off: {error}"))?.to_bytes();
+    let body = body.map_err(|error| format!("{admin}: cannot read the response: {error}"))?.to_bytes();
     let text = String::from_utf8_lossy(&body).into_owned();
     Ok(Answer { status, text })
 }
 
-/// Where a path of the admin API is: beside `--admin` of `tollgate run`, which is an address.
+/// Builds the URL of an admin API path. The scheme is optional, so the address given to `tollgate run --admin` also
+/// works.
 fn at(admin: &str, path: &str) -> Result<Uri, String> {
     let scheme = if admin.contains("://") { "" } else { "http://" };
     let uri = format!("{scheme}{}{path}", admin.trim_end_matches('/')).parse().ok();
     let uri = uri.filter(|uri: &Uri| uri.scheme_str() == Some("http") && uri.authority().is_some());
-    uri.ok_or_else(|| format!("--admin: expected an address such as 127.0.0.1:1064, `{admin}` came"))
+    uri.ok_or_else(|| format!("--admin: expected an address such as 127.0.0.1:1064, got `{admin}`"))
 }
 
-/// The message of an error answer.
+/// Extracts the message from an error response.
 fn told(text: &str) -> Option<String> {
     let value: serde_json::Value = serde_json::from_str(text).ok()?;
     value.pointer("/error/message")?.as_str().map(str::to_owned)

@@ -1,4 +1,4 @@
-//! `tollgate audit`: who changed what, and when.
+//! `tollgate audit`: shows who changed what, and when.
 
 use std::process::ExitCode;
 
@@ -22,6 +22,6 @@ pub(crate) fn run(AuditLook { resource, look, times, by, limit }: &AuditLook) ->
             ("DETAIL", "detail"),
         ];
         table(&rows.collect(), &columns)
-            + if answer["more"] == true { "There are older ones: raise --limit.\n" } else { "" }
+            + if answer["more"] == true { "Raise --limit to see older changes.\n" } else { "" }
     })
 }

@@ -1,4 +1,4 @@
-//! `tollgate budget`: what is left of budgets, and what operators give on purpose.
+//! `tollgate budget`: shows budget balances and makes manual adjustments.
 
 use std::process::ExitCode;
 
@@ -33,7 +33,7 @@ pub(crate) fn run(command: &BudgetCommand) -> ExitCode {
     }
 }
 
-/// Sends an entry. The id is made here, so that who is not answered can say the same again.
+/// Submits an adjustment. The client generates the ID, so that a retry after a lost response is idempotent.
 fn enter(entry: &Entry, path: &str, amount: Option<&str>) -> ExitCode {
     let Entry { name, whom, reason, by, id, look } = entry;
     let id = id.clone().unwrap_or_else(|| format!("{:016x}", rand::random::<u64>()));
@@ -50,7 +50,7 @@ fn enter(entry: &Entry, path: &str, amount: Option<&str>) -> ExitCode {
             Ok(text) => text,
             Err(why) => return fail(&why),
         },
-        Err(why) => return fail(&format!("{why}\nIt may have been entered: do it again with --id {id}")),
+        Err(why) => return fail(&format!("{why}\nIt may have been applied. Retry with --id {id}")),
     };
     if look.json {
         return print(&text);
@@ -114,7 +114,7 @@ fn described(budget: &Value) -> String {
         + &table(&rows.collect(), &columns)
 }
 
-/// Buckets with what is left of them, and whether it lasts.
+/// Formats buckets with their balances and forecasts.
 pub(super) fn forecasts(buckets: &Value) -> String {
     let rows = buckets.as_array().into_iter().flatten().map(|bucket| {
         let mut row = bucket.clone();
@@ -167,7 +167,7 @@ fn log(entries: &Value) -> String {
     table(&lines.collect(), &columns)
 }
 
-/// Money as money, all else as its number.
+/// Formats a cost as USD, and any other amount as a plain number.
 fn amount(counts: &Value, number: &Value) -> String {
     match number.as_i64() {
         Some(nano_usd) if counts == "cost" => {
@@ -178,7 +178,7 @@ fn amount(counts: &Value, number: &Value) -> String {
     }
 }
 
-/// `2026-11-23 14:00:00Z`, or never.
+/// Formats a Unix time in milliseconds as `2026-11-23 14:00:00Z`, or `never` if there is none.
 pub(super) fn when(at_ms: &Value) -> String {
     let at = at_ms.as_i64().and_then(|at_ms| Timestamp::from_millisecond(at_ms).ok());
     at.map_or_else(|| "never".to_owned(), |at| at.strftime("%Y-%m-%d %H:%M:%SZ").to_string())
@@ -190,10 +190,10 @@ fn enforcement(budget: &Value) -> String {
     if written.is_object() { "bounded".to_owned() } else { word(written).to_lowercase() }
 }
 
-/// The budget of that name; without its namespace, if there is but one.
+/// Finds a budget by name. The namespace may be omitted if the name is unique.
 fn named(answer: &str, name: &str) -> Result<Value, String> {
     let answer: Value =
-        serde_json::from_str(answer).map_err(|error| format!("the node's answer: {error}"))?;
+        serde_json::from_str(answer).map_err(|error| format!("invalid admin API response: {error}"))?;
     let all = answer["budgets"].as_array().into_iter().flatten();
     let is_it = |one: &&Value| {
         let full = one["name"].as_str().unwrap_or_default();
@@ -205,10 +205,10 @@ fn named(answer: &str, name: &str) -> Result<Value, String> {
     }
     match found.as_slice() {
         [one] => Ok((*one).clone()),
-        [] => Err(format!("there is no budget `{name}`; tollgate budget list names those that there are")),
+        [] => Err(format!("there is no budget `{name}`; see `tollgate budget list`")),
         several => {
             let names: Vec<String> = several.iter().map(|one| word(&one["name"])).collect();
-            Err(format!("`{name}` is the name of several budgets: {}", names.join(", ")))
+            Err(format!("`{name}` matches several budgets: {}", names.join(", ")))
         }
     }
 }

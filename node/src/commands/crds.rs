@@ -8,7 +8,7 @@ use super::fail;
 pub(crate) fn run() -> ExitCode {
     match std::io::stdout().write_all(tollgate_crds::crd_yaml().as_bytes()) {
         Ok(()) => ExitCode::SUCCESS,
-        // `tollgate crds | head` is no failure.
+        // A closed pipe, as in `tollgate crds | head`, is not an error.
         Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => ExitCode::SUCCESS,
         Err(error) => fail(&error.to_string()),
     }

@@ -1,4 +1,4 @@
-//! `tollgate explain`: why requests were refused, cut or failed over, and what a call would meet.
+//! `tollgate explain`: shows why requests were refused, truncated or failed over, or how a request would be handled.
 
 use std::process::ExitCode;
 
@@ -37,7 +37,7 @@ fn explain(asked: &Explain) -> Result<ExitCode, String> {
         ]);
         ask(&look.ask, Method::GET, &format!("/v1/incidents?{query}"))?
     };
-    let answer: Value = serde_json::from_str(&text).map_err(|error| format!("the node's answer: {error}"))?;
+    let answer: Value = serde_json::from_str(&text).map_err(|error| format!("invalid admin API response: {error}"))?;
     if let Some(why) = answer["unmatched"][0].as_str() {
         return Err(why.to_owned());
     }
@@ -55,7 +55,7 @@ fn incidents(answer: &Value, times: &Times) -> Vec<String> {
         let others = one["count"]
             .as_u64()
             .filter(|count| *count > 1)
-            .map(|count| format!(" and {} like it", count - 1));
+            .map(|count| format!(" and {} similar", count - 1));
         lines.push(format!(
             "{}  {kind} ({reason}, {status})  {id}{}",
             times.shown(&one["time_ms"]),
@@ -73,12 +73,12 @@ fn incidents(answer: &Value, times: &Times) -> Vec<String> {
             if at.as_u64() > Some(0) { format!(" {name} {}", times.shown(at)) } else { String::new() }
         });
         lines.push(format!(
-            "No such request was refused, cut or failed over{}. Nodes keep 30 days.",
+            "No matching request was refused, truncated or failed over{}. Incidents are kept for 30 days.",
             bounds.concat()
         ));
     }
     if answer["more"] == true {
-        lines.push("There may be more: name a consumer or a shorter time.".to_owned());
+        lines.push("There may be more: specify a consumer or a shorter time range.".to_owned());
     }
     lines.extend(
         list(&answer["unanswered"])
@@ -103,12 +103,12 @@ fn call(answer: &Value) -> Vec<String> {
     lines.push(String::new());
     lines.push(match answer["refused"].as_str() {
         Some(why) => format!("Refused: {why}."),
-        None => "Admitted, if the request fits into what is left.".to_owned(),
+        None => "Admitted, if the remaining budget covers the request.".to_owned(),
     });
     lines
 }
 
-/// `name: value` for those fields that say something.
+/// Returns `name: value` for each of `fields` that is a non-empty string.
 fn facts(of: &Value, fields: &[&str]) -> Vec<String> {
     let fact = |field: &&str| {
         Some(format!(

@@ -1,4 +1,4 @@
-//! `tollgate init`: a first file of configuration, made for the providers whose keys are in the environment.
+//! `tollgate init`: writes a starter configuration for the providers whose API keys are in the environment.
 
 use std::fmt::Write as _;
 use std::fs::OpenOptions;
@@ -10,8 +10,8 @@ use ring::digest::{SHA256, digest};
 
 use super::fail;
 
-/// The providers by the order in which a model of one's own is asked for at them: the variable that has their key, the models that
-/// they make, and one that is good for most things.
+/// Providers in failover order for the `assistant` alias: name, API key variable, model pattern and a general-purpose
+/// model.
 const PROVIDERS: [(&str, &str, &str, &str); 3] = [
     ("openai", "OPENAI_API_KEY", "gpt-*", "gpt-5"),
     ("anthropic", "ANTHROPIC_API_KEY", "claude-*", "claude-sonnet-4-5"),
@@ -32,10 +32,10 @@ pub(crate) fn run(path: &Path) -> ExitCode {
     }
     let named = path.display();
     println!(
-        "{named} is written. Start it with: tollgate run -f {named}\nIt asks callers for this key, which is not shown again: {key}"
+        "Wrote {named}. Start it with: tollgate run -f {named}\nClients must send this API key, which is not shown again: {key}"
     );
     if !PROVIDERS.iter().any(|(_, variable, ..)| is_set(variable)) {
-        println!("Set OPENAI_API_KEY before that: the file sends all requests to OpenAI.");
+        println!("Set OPENAI_API_KEY first: the file sends all requests to OpenAI.");
     }
     ExitCode::SUCCESS
 }
@@ -54,22 +54,22 @@ fn manifest(is_set: &dyn Fn(&str) -> bool, key: &str) -> String {
     let hash = hex::encode(digest(&SHA256, key.as_bytes()));
     format!(
         "\
-# Which models there are, and who serves them. Providers' keys are taken from the environment.
+# Models and their backends. Provider API keys are read from the environment.
 kind: AIGatewayRoute
 metadata: {{name: models}}
 spec:
   rules:
-{rules}  - models: [assistant]         # a name of your own: the next one answers where the one before fails
+{rules}  - models: [assistant]         # an alias: if a backend fails, the next one is tried
     backendRefs:
 {backends}---
-# Who may call. The file has the hash of the key alone.
+# Client authentication. Only the hash of the key is stored.
 kind: Consumer
 metadata: {{name: me}}
 spec:
   apiKeys:
   - {{name: first, hash: \"sha256:{hash}\"}}
 ---
-# What each of them may spend.
+# The spending limit of each consumer.
 kind: Budget
 metadata: {{name: daily}}
 spec: {{per: [consumer], limit: 10 USD, window: {{every: day}}}}

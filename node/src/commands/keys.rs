@@ -1,4 +1,5 @@
-//! `tollgate key`: makes keys, and ends them. A key is made here; no node ever sees more than its hash.
+//! `tollgate key`: creates, rotates and revokes API keys. Keys are generated locally, and only their hashes are sent to
+//! a node.
 
 use std::process::ExitCode;
 
@@ -15,9 +16,9 @@ use super::look::{print, show, table};
 use crate::settings::{Ask, KeyCommand, NewKey};
 
 const PATH: &str = "/v1/keys";
-/// SDKs and people know keys by it.
+/// Lets SDKs and people recognize a Tollgate key.
 const PREFIX: &str = "sk-tollgate-";
-/// Nobody guesses 2^256.
+/// Random bytes in a key: 256 bits cannot be guessed.
 const BYTES: usize = 32;
 
 pub(crate) fn run(command: &KeyCommand) -> ExitCode {
@@ -27,7 +28,7 @@ pub(crate) fn run(command: &KeyCommand) -> ExitCode {
         KeyCommand::Replace { key, until, ask } => replace(ask, key, *until),
         KeyCommand::Delete { key, ask } => parted(key).and_then(|(consumer, name)| {
             change(ask, &json!({"consumer": consumer, "remove": name}))?;
-            eprintln!("{key} is refused from now on");
+            eprintln!("{key} is revoked");
             Ok(String::new())
         }),
     };
@@ -52,7 +53,7 @@ fn create(NewKey { consumer, name, until, models, at_once, ask }: &NewKey) -> Re
         written["limitedTo"]["requestsAtOnce"] = json!(most);
     }
     change(ask, &json!({"consumer": consumer, "add": written}))?;
-    eprintln!("{consumer}/{name} is valid now, on all nodes; this is its only copy:");
+    eprintln!("{consumer}/{name} is now valid on all nodes. The key is not shown again:");
     Ok(key)
 }
 
@@ -66,26 +67,27 @@ fn replace(ask: &Ask, old: &str, until: Timestamp) -> Result<String, String> {
         ask,
         &json!({"consumer": consumer, "add": {"name": next, "hash": hash, "like": name}, "end": end}),
     )?;
-    eprintln!("{old} is valid until {until}; {consumer}/{next} takes its place, and this is its only copy:");
+    eprintln!("{old} is valid until {until}; {consumer}/{next} replaces it. The key is not shown again:");
     Ok(key)
 }
 
-/// A key, and what the cluster knows it by.
+/// Generates a key and returns it with its hash.
 fn fresh() -> Result<(String, String), String> {
     let mut bytes = [0; BYTES];
-    SystemRandom::new().fill(&mut bytes).map_err(|_| "this machine gives no random numbers".to_owned())?;
+    SystemRandom::new().fill(&mut bytes).map_err(|_| "the system's random number generator failed".to_owned())?;
     let key = format!("{PREFIX}{}", hex::encode(bytes));
     let hash = format!("sha256:{}", hex::encode(digest(&SHA256, key.as_bytes())));
     Ok((key, hash))
 }
 
-/// `CONSUMER/KEY`; the consumer may have its namespace.
+/// Splits `CONSUMER/KEY`. The consumer may include its namespace.
 fn parted(key: &str) -> Result<(&str, &str), String> {
     let named = key.rsplit_once('/').filter(|(consumer, name)| !consumer.is_empty() && !name.is_empty());
-    named.ok_or_else(|| format!("expected CONSUMER/KEY, as `tollgate key list` has it; `{key}` came"))
+    named.ok_or_else(|| format!("expected CONSUMER/KEY, as shown by `tollgate key list`, got `{key}`"))
 }
 
-/// The first number that no key of the consumer has behind this name, or ever had: the ledger tells keys apart by it.
+/// Returns the first `{stem}-N` that the consumer has never used as a key name, because the ledger identifies keys by
+/// name.
 fn free_name(whom: &Ask, consumer: &str, stem: &str) -> Result<String, String> {
     let rows = |path: &str, field: &str| {
         let answer = ask(whom, Method::GET, path)?;
@@ -109,7 +111,7 @@ fn free_name(whom: &Ask, consumer: &str, stem: &str) -> Result<String, String> {
     names
         .into_iter()
         .find(|name| !is_taken(name))
-        .ok_or_else(|| format!("expected --name: all of {stem} are taken"))
+        .ok_or_else(|| format!("all names {stem}-N are taken; use --name"))
 }
 
 fn change(whom: &Ask, wish: &Value) -> Result<(), String> {

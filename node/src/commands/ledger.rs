@@ -1,4 +1,4 @@
-//! `tollgate ledger` and `tollgate volume`: who spent what, and the files that keep it.
+//! `tollgate ledger` and `tollgate volume`: usage reports and the files that store the ledger.
 
 use std::process::ExitCode;
 
@@ -12,7 +12,7 @@ use super::fail;
 use super::look::{escaped, print, show, table, usd, word};
 use crate::settings::{LedgerLook, VolumeCommand};
 
-/// What `/v1/ledger` answers. Older nodes send the rows alone.
+/// The response of `/v1/ledger`. Older nodes send only `rows`.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Answer {
@@ -29,10 +29,10 @@ pub(crate) fn run(look: &LedgerLook) -> ExitCode {
 fn report(look: &LedgerLook) -> Result<ExitCode, String> {
     let get = |more: &str| ask(&look.look.ask, Method::GET, &(path(look) + more));
     let read = |text: &str| {
-        serde_json::from_str::<Answer>(text).map_err(|error| format!("the node's answer: {error}"))
+        serde_json::from_str::<Answer>(text).map_err(|error| format!("invalid admin API response: {error}"))
     };
     let text = get(if look.csv { "&format=csv" } else { "" })?;
-    // CSV has no place for remarks: where there may be some, they are asked for with the total.
+    // CSV cannot carry notes. If there may be any, a second query for the total fetches them.
     let answer =
         match (look.csv, text.lines().nth(1).is_none() || look.partial || look.times.time_zone.is_some()) {
             (false, _) => read(&text)?,

@@ -1,4 +1,4 @@
-//! Commands that ask a running node and print what it says.
+//! The `status`, `node`, `rotate` and `snapshot` commands, and the output formatting that all commands share.
 
 use std::fmt::Write as _;
 use std::process::ExitCode;
@@ -66,7 +66,7 @@ pub(crate) fn nodes(command: &NodeCommand) -> ExitCode {
     }
 }
 
-/// Does something to the node of this name or id.
+/// Posts an action for the node with this name or ID.
 fn of_node(whom: &Ask, node: &str, what: &str) -> Result<String, String> {
     let ids = if node.parse::<u64>().is_ok() {
         vec![node.to_owned()]
@@ -78,9 +78,9 @@ fn of_node(whom: &Ask, node: &str, what: &str) -> Result<String, String> {
     };
     match &*ids {
         [id] => ask(whom, Method::POST, &format!("/v1/nodes/{id}/{what}")),
-        [] => Err(format!("no node has the name `{node}`: `tollgate node list` has them")),
+        [] => Err(format!("no node is named `{node}`; see `tollgate node list`")),
         several => {
-            Err(format!("several nodes are called `{node}`, which one is meant? {}", several.join(", ")))
+            Err(format!("several nodes are named `{node}`; use one of these IDs: {}", several.join(", ")))
         }
     }
 }
@@ -118,7 +118,7 @@ fn act(answer: Result<String, String>) -> ExitCode {
     }
 }
 
-/// Asks, and prints the answer: as it came, or as people read it.
+/// Fetches `path` and prints the response: unchanged with `--json`, and otherwise formatted by `format`.
 pub(super) fn show(look: &Look, path: &str, described: impl FnOnce(&Value) -> String) -> ExitCode {
     let text = match ask(&look.ask, Method::GET, path) {
         Ok(text) => text,
@@ -133,7 +133,7 @@ pub(super) fn show(look: &Look, path: &str, described: impl FnOnce(&Value) -> St
     }
 }
 
-/// A reader that has seen enough closes the pipe: that is no failure.
+/// Writes to stdout. A pipe closed by the reader is not an error.
 pub(super) fn print(text: &str) -> ExitCode {
     use std::io::Write as _;
     match std::io::stdout().write_all(text.as_bytes()) {
@@ -142,7 +142,7 @@ pub(super) fn print(text: &str) -> ExitCode {
     }
 }
 
-/// Rows in columns as wide as they need to be.
+/// Formats rows as an aligned table. Each column is a heading and a field name.
 pub(super) fn table(rows: &Value, columns: &[(&str, &str)]) -> String {
     let cells: Vec<Vec<String>> = rows
         .as_array()
@@ -166,7 +166,7 @@ pub(super) fn table(rows: &Value, columns: &[(&str, &str)]) -> String {
     text
 }
 
-/// What a row of the ledger cost. What is not known is not nothing.
+/// Formats the cost of a ledger row. Unpriced requests are shown as `unknown`, not as zero.
 pub(super) fn usd(row: &Value) -> Value {
     let (cost, unpriced) = (word(&row["cost_usd"]), row["unpriced_requests"].as_u64().unwrap_or(0));
     match (unpriced, row["requests"].as_u64()) {
@@ -176,12 +176,12 @@ pub(super) fn usd(row: &Value) -> Value {
     }
 }
 
-/// Clients choose names that are shown: none of them tells a terminal anything.
+/// Replaces control characters, so that names chosen by clients cannot inject terminal escape sequences.
 pub(super) fn on_a_line(text: &str) -> String {
     text.replace(char::is_control, " ")
 }
 
-/// A value in one word.
+/// Formats a JSON value for a table cell.
 pub(super) fn word(value: &Value) -> String {
     match value {
         Value::Null => "-".to_owned(),

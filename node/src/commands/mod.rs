@@ -1,4 +1,4 @@
-//! One command a file.
+//! The CLI's subcommands.
 
 mod ask;
 pub(crate) mod audit;
@@ -21,7 +21,7 @@ pub(crate) mod validate;
 
 use std::process::ExitCode;
 
-/// Says why a command failed.
+/// Prints the error and returns a failure exit code.
 fn fail(reason: &str) -> ExitCode {
     eprintln!("tollgate: {reason}");
     ExitCode::FAILURE

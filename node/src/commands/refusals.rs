@@ -1,4 +1,4 @@
-//! `tollgate refusals`: who was told no lately, on any node, and what they were told.
+//! `tollgate refusals`: lists recently refused requests from all nodes, with their error messages.
 
 use std::fmt::Write as _;
 use std::process::ExitCode;

@@ -1,4 +1,4 @@
-//! Regions as `tollgate status` shows them, `tollgate region`, and `tollgate node recover`.
+//! `tollgate region`, `tollgate node recover`, and the region table of `tollgate status`.
 
 use std::process::ExitCode;
 
@@ -11,7 +11,7 @@ use super::look::escaped;
 use super::look::{print, show, table, word};
 use crate::settings::{Ask, Look, RegionCommand};
 
-/// So many budgets are named in a region's line.
+/// Maximum number of budgets listed in a table cell.
 const MOST_NAMED: usize = 3;
 
 pub(crate) fn run(command: &RegionCommand) -> ExitCode {
@@ -22,7 +22,7 @@ pub(crate) fn run(command: &RegionCommand) -> ExitCode {
             match ask(whom, Method::POST, &format!("/v1/regions/release?region={region}")) {
                 Ok(told) => {
                     let told: Value = serde_json::from_str(&told).unwrap_or_default();
-                    print(&format!("free again in each bucket: {}\n", amounts(&told["released"], usize::MAX)))
+                    print(&format!("released in each bucket: {}\n", amounts(&told["released"], usize::MAX)))
                 }
                 Err(why) => fail(&why),
             }
@@ -30,7 +30,8 @@ pub(crate) fn run(command: &RegionCommand) -> ExitCode {
     }
 }
 
-/// A table where there are several. An older node tells of none.
+/// Formats the region table. It is empty for a single region without a regional group, and for an older node that
+/// reports no regions.
 pub(super) fn described(whom: &Ask) -> String {
     let told = ask(whom, Method::GET, "/v1/regions").unwrap_or_default();
     let regions: Value = serde_json::from_str(&told).unwrap_or_default();
@@ -46,7 +47,7 @@ fn listed(regions: &Value) -> String {
     for region in &mut regions {
         if !region["withheld"][0].is_null() {
             let (name, withheld) = (word(&region["name"]), amounts(&region["withheld"], MOST_NAMED));
-            notes.push(format!("withheld of each bucket, since {name} may have spent it: {withheld}; see `tollgate region release --help`\n"));
+            notes.push(format!("withheld from each bucket because {name} may have spent it: {withheld}; see `tollgate region release --help`\n"));
         }
         region["advances"] = amounts(&region["advances"], MOST_NAMED).into();
         region["trip"] = region["round_trip_ms"].as_f64().map(|ms| format!("{ms} ms")).into();
@@ -79,7 +80,7 @@ fn listed(regions: &Value) -> String {
     table(&regions.into(), &columns) + &notes.concat()
 }
 
-/// Says what is lost; fails unless the cluster goes on.
+/// Runs `tollgate node recover` and prints what is lost. Fails unless the cluster was recovered.
 pub(super) fn recover(look: &Look, path: &str) -> ExitCode {
     let text = match ask(&look.ask, Method::POST, path) {
         Ok(text) => text,
@@ -88,7 +89,7 @@ pub(super) fn recover(look: &Look, path: &str) -> ExitCode {
     let told: Value = serde_json::from_str(&text).unwrap_or_default();
     let columns = [("LOST", "id"), ("NAME", "name"), ("ADDRESS", "address"), ("REGION", "region")];
     let costs = format!(
-        "{}\nheld by them, and counted as spent: {}\nadvanced to their regions, and withheld of each bucket: {}\nthe last entry here is {}, from {} s ago: what they booked or changed after it is lost\n",
+        "{}\nleased to these nodes and counted as spent: {}\nadvanced to their regions and withheld from each bucket: {}\nthis node's last log entry is {}, from {} s ago: later usage and changes are lost\n",
         table(&told["lost_nodes"], &columns),
         amounts(&told["counted_as_spent"], usize::MAX),
         amounts(&told["withheld"], usize::MAX),
@@ -97,11 +98,11 @@ pub(super) fn recover(look: &Look, path: &str) -> ExitCode {
     );
     print(if look.json { &text } else { &costs });
     if told["recovered"] == true {
-        return print(if look.json { "" } else { "the cluster goes on, and this node leads\n" });
+        return print(if look.json { "" } else { "cluster recovered; this node is the leader\n" });
     }
     fail(
-        "nothing was changed: these nodes may only be cut off, and two clusters would each spend every budget. Make sure that they \
-         are stopped for good, then say it again with --confirm",
+        "nothing was changed: these nodes may still be running behind a partition, and two clusters would each spend every budget. Make sure that they \
+         are permanently stopped, then repeat the command with --confirm",
     )
 }
 

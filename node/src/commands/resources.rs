@@ -1,10 +1,11 @@
-//! `tollgate apply`, `get` and `delete`: resources through a node's admin API.
+//! `tollgate apply`, `get` and `delete`: manage resources through a node's admin API.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
 use http::Method;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 use tollgate_crds::{Loaded, Severity, Written, kinds};
 
@@ -24,7 +25,7 @@ pub(crate) fn apply(settings: &Apply) -> ExitCode {
     }
 }
 
-/// Only what is asked for: nodes of earlier releases know less.
+/// Builds a query string from only the flags that are set, because older nodes do not know all of them.
 fn query(wishes: &[(&str, bool)]) -> String {
     let asked: Vec<String> =
         wishes.iter().filter(|(_, asked)| *asked).map(|(name, _)| format!("{name}=true")).collect();
@@ -54,7 +55,7 @@ pub(crate) fn get(settings: &Get) -> ExitCode {
     let Get { ask: whom, kind, name, output } = settings;
     if let Some(kind) = kind.as_ref().filter(|kind| !kinds().iter().any(|one| is_kind(kind, one.kind))) {
         let names: Vec<&str> = kinds().iter().map(|one| one.kind).collect();
-        return fail(&format!("there is no kind `{kind}`; there are {}", names.join(", ")));
+        return fail(&format!("unknown kind `{kind}`; expected one of {}", names.join(", ")));
     }
     let asked = match (kind, name) {
         (Some(kind), Some(name)) => ask(whom, Method::GET, &path(whom, kind, name)),
@@ -103,7 +104,7 @@ pub(crate) fn get(settings: &Get) -> ExitCode {
     }
 }
 
-/// The resources of files, with variables put in. What is wrong with them is told before anybody is asked.
+/// Loads resources from files and substitutes environment variables. Reports problems before any request is sent.
 fn read(files: &[PathBuf]) -> Result<Vec<Loaded>, String> {
     let (mut loaded, mut rejected) = (Vec::new(), Vec::new());
     for file in config::read_files(files) {
@@ -119,7 +120,7 @@ fn read(files: &[PathBuf]) -> Result<Vec<Loaded>, String> {
         }
     }
     if !rejected.is_empty() {
-        return Err(format!("nothing was changed, since:{}", rejected.concat()));
+        return Err(format!("nothing was changed, because of these problems:{}", rejected.concat()));
     }
     if loaded.is_empty() {
         let named: Vec<String> = files.iter().map(|path| path.display().to_string()).collect();
@@ -134,7 +135,7 @@ fn send(whom: &Ask, (method, query): (Method, &str), loaded: &[Loaded]) -> Resul
     tell(whom, method, &format!("{PATH}{query}"), Some(Message { kind: WRITTEN, body: body.into() }))
 }
 
-/// What became of each.
+/// Prints the warnings and the action taken for each resource.
 fn told(answer: &str) -> ExitCode {
     let answer = match parsed(answer) {
         Ok(answer) => answer,
@@ -143,7 +144,7 @@ fn told(answer: &str) -> ExitCode {
     for warning in answer["warnings"].as_array().into_iter().flatten() {
         eprintln!("{}", word(warning));
     }
-    let tried = if answer["dry_run"] == true { " (tried only)" } else { "" };
+    let tried = if answer["dry_run"] == true { " (dry run)" } else { "" };
     let lines = answer["resources"].as_array().into_iter().flatten();
     let lines = lines.map(|one| format!("{} {}{tried}\n", word(&one["resource"]), word(&one["action"])));
     print(&lines.collect::<String>())
@@ -153,11 +154,12 @@ fn parsed(text: &str) -> Result<Value, String> {
     serde_json::from_str(text).map_err(|error| format!("expected JSON from the admin API: {error}"))
 }
 
-/// `NAMESPACE/NAME`, or a name in the namespace `default`, or one of a kind without namespaces.
+/// Returns a resource's API path. `name` is `NAMESPACE/NAME`, a name in the `default` namespace, or a cluster-scoped
+/// name.
 fn path(whom: &Ask, kind: &str, name: &str) -> String {
     let (namespace, bare) = name.split_once('/').unwrap_or(("default", name));
     let without = format!("{PATH}/{}/{}", escaped(kind), escaped(bare));
-    // Which kinds have none, the node knows.
+    // Only the node knows which kinds are cluster-scoped.
     if !name.contains('/') && ask(whom, Method::GET, &without).is_ok() {
         return without;
     }
@@ -184,10 +186,8 @@ fn problem(one: &Value) -> String {
     format!("{place}{}: {field}expected {}{got}", said["resource"], said["expected"])
 }
 
-/// As a part of a path.
+/// Percent-encodes a path segment.
 fn escaped(text: &str) -> String {
-    let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte);
-    text.bytes()
-        .map(|byte| if plain(byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") })
-        .collect()
+    const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+    utf8_percent_encode(text, ESCAPED).to_string()
 }

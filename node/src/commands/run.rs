@@ -1,4 +1,4 @@
-//! `tollgate run`: a node.
+//! `tollgate run`: runs a node.
 
 use std::io::IsTerminal;
 use std::os::unix::process::CommandExt;
@@ -32,16 +32,17 @@ pub(crate) fn run(settings: &Run) -> ExitCode {
     }
 }
 
-/// In the same process, so that it needs nobody who looks after it.
+/// Restarts with `exec`, so that no supervisor is needed.
 fn start_anew() -> ExitCode {
     let mut arguments = std::env::args_os();
     let name = arguments.next();
     let program = std::env::current_exe().ok().or(name.map(Into::into)).unwrap_or_default();
     let error = Command::new(program).args(arguments).exec();
-    fail(&format!("it can't be started anew: {error}"))
+    fail(&format!("cannot restart the node: {error}"))
 }
 
-/// What is logged: RUST_LOG says it, as `info` or `info,openraft=debug`. Consensus and gossip say more than anybody reads.
+/// Builds the log filter from RUST_LOG, such as `info,openraft=debug`. The default silences the verbose Raft and gossip
+/// libraries.
 fn filter() -> Result<Targets, String> {
     match std::env::var("RUST_LOG") {
         Ok(text) if !text.trim().is_empty() => {
@@ -50,7 +51,7 @@ fn filter() -> Result<Targets, String> {
         Ok(_) | Err(_) => {
             let quiet = [("openraft", Level::ERROR), ("chitchat", Level::WARN), ("sled", Level::WARN)];
             let all = Targets::new().with_default(LevelFilter::INFO).with_targets(quiet);
-            // Who asked says what failed, and for which kind.
+            // The callers log these failures themselves, with the resource kind.
             Ok(all.with_target("kube_client", LevelFilter::OFF))
         }
     }

@@ -1,4 +1,4 @@
-//! `tollgate simulate-provider`: the provider simulator on its own.
+//! `tollgate simulate-provider`: runs the provider simulator standalone.
 
 use std::process::ExitCode;
 
@@ -7,7 +7,7 @@ use super::fail;
 pub(crate) fn run(options: tollgate_simulator::Options) -> ExitCode {
     let runtime = match tokio::runtime::Runtime::new() {
         Ok(runtime) => runtime,
-        Err(error) => return fail(&format!("no runtime: {error}")),
+        Err(error) => return fail(&format!("cannot start the async runtime: {error}")),
     };
     match runtime.block_on(tollgate_simulator::run(options)) {
         Ok(()) => ExitCode::SUCCESS,

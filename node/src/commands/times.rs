@@ -1,4 +1,4 @@
-//! A stretch of time in a query, and times of the answer in the same zone.
+//! Time range options: builds their query string and formats response times in the requested time zone.
 
 use jiff::Timestamp;
 use serde_json::Value;
@@ -9,7 +9,7 @@ use super::look::escaped;
 use crate::settings::Times;
 
 impl Times {
-    /// A query string with these, and with those of the others that are given.
+    /// Builds a query string from `others` and the time range. Unset values are omitted.
     pub(super) fn query(&self, others: &[(&str, &Option<String>)]) -> String {
         let own = [("since", &self.since), ("until", &self.until), ("time_zone", &self.time_zone)];
         let pairs = others

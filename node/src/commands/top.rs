@@ -1,4 +1,4 @@
-//! `tollgate top`: the cluster at work, drawn anew each second: nodes, who spends how fast, and what is left of budgets.
+//! `tollgate top`: a live view of nodes, consumers' request and token rates, and budget balances.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -17,18 +17,18 @@ use super::fail;
 use super::look::{NODES, print, table, usd, word};
 use crate::settings::{Ask, Top};
 
-/// To the upper left, and everything below is gone.
+/// Moves the cursor to the top left and clears the screen.
 const CLEAR: &str = "\x1b[H\x1b[J";
-/// Lines of a list.
+/// Maximum rows in a table.
 const MOST_LINES: usize = 12;
-/// Cells of a bar.
+/// Width of a bar, in characters.
 const BAR: usize = 20;
 
-/// What a node said at one moment.
+/// The data from one poll of a node.
 struct Seen {
     at: Instant,
     status: Value,
-    /// By consumer, of today.
+    /// Today's ledger rows, by consumer.
     rows: Vec<Value>,
     budgets: Vec<Value>,
 }
@@ -40,7 +40,7 @@ pub(crate) fn top(settings: &Top) -> ExitCode {
         let now = match see(&settings.ask) {
             Ok(now) => now,
             Err(why) if before.is_none() => return fail(&why),
-            // It may come back: what was there stays to be seen.
+            // The node may recover, so keep the last screen and retry.
             Err(why) => {
                 eprintln!("tollgate: {why}");
                 sleep(interval);
@@ -49,7 +49,7 @@ pub(crate) fn top(settings: &Top) -> ExitCode {
         };
         let time = Timestamp::now().strftime("%Y-%m-%d %H:%M:%S");
         let drawn = format!("{time} UTC  {}", screen(before.as_ref(), &now));
-        // The first one has no rates: the one that is asked for alone is the second.
+        // Rates need two samples, so `--once` prints the second screen.
         if settings.once {
             if before.is_some() {
                 return print(&drawn);
@@ -58,7 +58,7 @@ pub(crate) fn top(settings: &Top) -> ExitCode {
             let clear = if std::io::stdout().is_terminal() { CLEAR } else { "" };
             let shown = std::io::stdout().write_all(format!("{clear}{drawn}\n").as_bytes());
             if shown.and_then(|()| std::io::stdout().flush()).is_err() {
-                return ExitCode::SUCCESS; // Nobody reads it any more.
+                return ExitCode::SUCCESS; // The reader closed stdout.
             }
         }
         before = Some(now);
@@ -109,7 +109,7 @@ fn consumers(before: Option<&Seen>, now: &Seen) -> String {
     let mut lines: Vec<(Reverse<u64>, Reverse<u64>, Value)> = now.rows.iter().map(|row| {
         let name = word(&row["consumer"]);
         let (requests, tokens) = spent(row);
-        // Who is new since then has spent all of it since.
+        // A consumer that is missing from the previous sample starts from zero.
         let (requests_then, tokens_then) = earlier.get(&name).copied().unwrap_or_default();
         let faster = tokens.saturating_sub(tokens_then);
         let line = json!({
@@ -132,7 +132,7 @@ fn consumers(before: Option<&Seen>, now: &Seen) -> String {
     table(&Value::from(shown), &columns) + &more(all)
 }
 
-/// Those first of which the least is left.
+/// Formats the buckets, lowest remaining share first.
 fn budgets(budgets: &[Value]) -> String {
     let mut lines: Vec<(u64, Value)> = Vec::new();
     for budget in budgets {
@@ -175,7 +175,7 @@ fn spent(row: &Value) -> (u64, u64) {
     (row["requests"].as_u64().unwrap_or(0), row["usage"]["total"].as_u64().unwrap_or(0))
 }
 
-/// How many in a second, with a tenth.
+/// Formats a rate per second, with one decimal place.
 fn rate(count: u64, passed_ms: u128) -> String {
     if passed_ms == 0 {
         return "-".to_owned();

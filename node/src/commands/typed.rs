@@ -1,4 +1,4 @@
-//! `tollgate completions` and `tollgate man`: the command line, as shells and manuals tell it.
+//! `tollgate completions` and `tollgate man`: generate shell completions and man pages.
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -16,7 +16,7 @@ pub(crate) fn completions(shell: Shell) -> ExitCode {
     print(&String::from_utf8_lossy(&script))
 }
 
-/// The pages of all commands, each in a file of its own.
+/// Writes one man page per command into `folder`.
 pub(crate) fn manual(folder: &Path) -> ExitCode {
     match clap_mangen::generate_to(Cli::command(), folder) {
         Ok(()) => ExitCode::SUCCESS,
@@ -24,7 +24,7 @@ pub(crate) fn manual(folder: &Path) -> ExitCode {
     }
 }
 
-/// The page of a command of a command: `budget give`.
+/// Prints the man page of a subcommand, such as `budget give`.
 pub(crate) fn man(path: &[String]) -> ExitCode {
     let mut command = Cli::command();
     command.build();

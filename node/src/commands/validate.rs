@@ -1,5 +1,5 @@
-//! `tollgate validate`: every problem of the manifests, one a line. What is understood and not honoured is a remark: it is served all
-//! the same.
+//! `tollgate validate`: prints each problem in the manifests on its own line. A setting that is recognized but not
+//! honoured is only a warning, and its resource is still served.
 
 use std::process::ExitCode;
 
@@ -33,13 +33,13 @@ pub(crate) fn run(settings: &Validate) -> ExitCode {
     let errors = problems.iter().filter(|problem| problem.severity == Severity::Rejected).count();
     let remarks = match problems.len() - errors {
         0 => String::new(),
-        some => format!(", {some} remarks on what is not honoured"),
+        some => format!(", {some} warnings about ignored settings"),
     };
     if count == 0 && problems.is_empty() {
         let named: Vec<String> = settings.files.iter().map(|path| path.display().to_string()).collect();
         fail(&format!("no resources found in {}", named.join(", ")))
     } else if errors == 0 {
-        println!("{count} resources, no problem{remarks}");
+        println!("{count} resources, no problems{remarks}");
         ExitCode::SUCCESS
     } else {
         fail(&format!("{count} resources, {errors} problems{remarks}"))

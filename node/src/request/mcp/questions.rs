@@ -1,5 +1,7 @@
-//! What clients with sessions are asked in the name of servers without: the answer comes as a request of its own, to any node, and
-//! finds the one where the call waits for it.
+//! Routes MCP clients' responses to the calls that wait for them.
+//!
+//! The gateway sends requests, such as elicitations, to clients with sessions on behalf of stateless servers. Each
+//! response is a separate HTTP request that can arrive at any node.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -12,19 +14,19 @@ use tollgate_api::mcp::Message;
 use crate::member::Member;
 use crate::peer::PeerRequest;
 
-/// What the ids of such questions begin with.
+/// Prefix of the IDs of requests that the gateway sends to clients.
 const MARK: &str = "tollgate:";
-/// The other nodes have so long to say whether they wait for an answer.
+/// How long other nodes have to report whether they are waiting for a response.
 const WITHIN: Duration = Duration::from_secs(2);
 
-/// An answer to one of a call's questions: its number, and the message.
+/// A client's response: the index of the request within its call, and the message.
 type Answered = (usize, Message);
 
-/// Calls of this node that wait for their clients.
+/// The calls on this node that are waiting for client responses.
 #[derive(Clone, Default)]
 pub(crate) struct Questions(Arc<Mutex<HashMap<u64, mpsc::Sender<Answered>>>>);
 
-/// A call that waits. Dropped, it does no more.
+/// Receives the client responses for one call. Dropping it unregisters the call.
 pub(super) struct Waiting {
     call: u64,
     questions: Questions,
@@ -32,7 +34,7 @@ pub(super) struct Waiting {
 }
 
 impl Questions {
-    /// Begins to wait for so many answers.
+    /// Registers a call that expects `count` responses.
     pub(super) fn wait(&self, count: usize) -> Waiting {
         let (to, answers) = mpsc::channel(count.max(1));
         let call = rand::random();
@@ -40,12 +42,12 @@ impl Questions {
         Waiting { call, questions: self.clone(), answers }
     }
 
-    /// Whether an answer is to a question of the gateway's own.
+    /// Whether `message` responds to a request that the gateway itself sent.
     pub(super) fn are_meant(message: &Message) -> bool {
         place_of(message).is_some()
     }
 
-    /// Brings an answer to the call that waits for it, here or on another node. False: none does any more.
+    /// Delivers a response to the waiting call, on this node or another. Returns `false` if no call is waiting for it.
     pub(super) async fn deliver(&self, message: &Message, member: &Member) -> bool {
         if self.take(message) {
             return true;
@@ -75,12 +77,12 @@ impl Questions {
 const TAKEN: &[u8] = b"true";
 
 impl Waiting {
-    /// The id of a question.
+    /// The JSON-RPC ID for this call's request with index `number`.
     pub(super) fn id(&self, number: usize) -> String {
         format!("{MARK}{:x}:{number}", self.call)
     }
 
-    /// The next answer.
+    /// Waits for the next response.
     pub(super) async fn next(&mut self) -> Option<Answered> {
         self.answers.recv().await
     }
