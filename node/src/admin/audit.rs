@@ -1,4 +1,4 @@
-//! Who changed what, and when. All operators share one token, so a name is what the caller says; its address stands beside it.
+//! The audit log. All operators share one token, so names are self-reported and are recorded with the client's address.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use super::question::{self, decoded, moment_ms, pairs};
 use super::reply::{ApiError, Json, JsonResult};
 use super::route::{Call, Parameter, Values};
 
-/// Where a caller says its name, percent-encoded.
+/// The header that carries the operator's name, percent-encoded.
 pub(crate) const OPERATOR: &str = "x-tollgate-operator";
 const MOST_NAME_BYTES: usize = 100;
 const USUAL_LIMIT: usize = 100;
@@ -30,13 +30,13 @@ pub(super) const PARAMETERS: [Parameter; 6] = [
     question::SINCE,
     question::UNTIL,
     question::TIME_ZONE,
-    Parameter::new("limit", Values::PositiveInteger, "The max number of changes. The default is 100."),
+    Parameter::new("limit", Values::PositiveInteger, "The maximum number of changes. The default is 100."),
 ];
 
 #[derive(Serialize, JsonSchema)]
 pub(super) struct AuditLog {
     changes: Vec<AuditRecord>,
-    /// Whether the limit left out older changes.
+    /// Whether the limit excluded older changes.
     more: bool,
 }
 
@@ -54,7 +54,7 @@ pub(super) fn operator(headers: &HeaderMap, peer: SocketAddr) -> String {
     format!("{} from {}", &name[..name.floor_char_boundary(MOST_NAME_BYTES)], peer.ip())
 }
 
-/// Keeps that somebody did something to the cluster. A snapshot changes nothing.
+/// Records an operation in the audit log. Skips `/v1/snapshot`, which changes nothing.
 pub(super) fn acted(admin: &Admin, path: &str, by: String) {
     let history = &admin.gateway.history;
     let Some((resource, action)) = path.trim_start_matches("/v1/").rsplit_once('/') else { return };
@@ -64,14 +64,14 @@ pub(super) fn acted(admin: &Admin, path: &str, by: String) {
     if history.is_detailed()
         && let Err(why) = history.cluster.record(Record::Audit(change))
     {
-        tracing::warn!("{path} was done, and is not in the audit log: {why}");
+        tracing::warn!("{path} succeeded, but the audit log write failed: {why}");
     }
 }
 
-/// Answers `/v1/audit`.
+/// Handles `/v1/audit`.
 pub(super) async fn list(Call { admin, uri, .. }: Call) -> JsonResult<AuditLog> {
     let cluster = &admin.gateway.history.cluster;
-    cluster.catch_up().map_err(|why| ApiError::unavailable(format!("no current answer: {why}")))?;
+    cluster.catch_up().map_err(|why| ApiError::unavailable(format!("cannot read the latest state: {why}")))?;
     let mut all: Vec<Arc<Audited>> = cluster.look(|state| {
         let given = state.quota().adjustments().filter_map(|booked| given(state.quota(), booked));
         state.history().audit.iter().cloned().chain(given.map(Arc::new)).collect()
@@ -85,7 +85,7 @@ pub(super) async fn list(Call { admin, uri, .. }: Call) -> JsonResult<AuditLog> 
     Ok(Json(AuditLog { changes: shown.collect(), more: all.len() > limit }))
 }
 
-/// Leaves what the query asks for, and says how many of them.
+/// Retains the records that match the query, and returns the query's limit.
 fn filter(all: &mut Vec<Arc<Audited>>, query: Option<&str>) -> Result<usize, String> {
     let pairs = pairs(query);
     let (now, mut limit) = (question::now(&pairs)?, USUAL_LIMIT);
@@ -103,7 +103,7 @@ fn filter(all: &mut Vec<Arc<Audited>>, query: Option<&str>) -> Result<usize, Str
             "time_zone" => {}
             _ => {
                 return Err(format!(
-                    "expected resource, by, since, until, time_zone or limit, `{name}` came"
+                    "expected resource, by, since, until, time_zone or limit, got `{name}`"
                 ));
             }
         }

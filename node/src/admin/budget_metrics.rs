@@ -1,7 +1,7 @@
-//! Metrics of budgets and volumes. Each scrape has a recorder of its own, so that a bucket's series end when it is no longer among
-//! the scarcest.
+//! Budget and volume metrics. Each scrape uses a new recorder, so a bucket's series ends when the bucket is no longer
+//! among the most used.
 
-#![expect(clippy::cast_precision_loss, reason = "Prometheus has floats alone")]
+#![expect(clippy::cast_precision_loss, reason = "Prometheus values are floats")]
 
 use std::sync::atomic::Ordering;
 
@@ -16,7 +16,7 @@ use crate::telemetry::metrics::{
     VOLUMES, VOLUMES_MISSING, VOLUMES_UNEXPORTED, WARNINGS_WAITING,
 };
 
-/// In Prometheus's text format.
+/// Renders the metrics in the Prometheus text format.
 pub(crate) fn render(History { cluster, archiver, incidents, exported, .. }: &History) -> String {
     let recorder = PrometheusBuilder::new().with_recommended_naming(true).build_recorder();
     let set = |(name, help): (&'static str, &'static str), labels: &[Label], value: f64| {

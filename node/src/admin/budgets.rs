@@ -1,4 +1,4 @@
-//! Budgets as they stand: what was spent, what nodes hold, what is left and when it is whole again. Any node answers.
+//! Budget status: the amounts spent, leased and remaining, and the reset time. Any node can respond.
 
 use std::collections::BTreeMap;
 
@@ -15,10 +15,10 @@ use super::reply::Json;
 use super::route::Call;
 use super::schemas;
 
-/// So many buckets of a budget are listed.
+/// The maximum number of buckets listed per budget.
 const MOST_BUCKETS: usize = 1_000;
 
-/// So many buckets are looked at while nothing is written: less than a millisecond.
+/// Buckets visited per read of the state. A read blocks writes, and this keeps it under a millisecond.
 const MOST_AT_ONCE: u32 = 2_000;
 
 #[derive(Serialize, JsonSchema)]
@@ -49,11 +49,11 @@ struct BudgetStatus {
     adjusted: i64,
     /// The bucket with the lowest balance, if the budget is divided.
     left_for: Option<String>,
-    /// When that bucket is full again. Null for never.
+    /// When that bucket is full again, or null if never.
     whole_ms: Option<u64>,
     /// The amount reserved for each region.
     reserved: BTreeMap<String, u64>,
-    /// At most 1,000.
+    /// At most 1,000 buckets.
     buckets: Vec<BucketStatus>,
 }
 
@@ -72,10 +72,10 @@ struct BucketStatus {
     adjusted: i64,
 }
 
-/// Answers `/v1/budgets`.
+/// Handles `/v1/budgets`.
 pub(super) async fn list(Call { admin, .. }: Call) -> Json<BudgetList> {
     let replica = admin.gateway.member.node.replica();
-    // What nobody wants any more is remembered, and nothing that an operator has.
+    // The ledger retains deleted budgets. Do not list them.
     let (now, budgets) = replica.look(|state| {
         let ledger = state.quota();
         let wanted = ledger.budgets().filter(|(_, budget)| !budget.is_away());
@@ -99,7 +99,7 @@ pub(super) async fn list(Call { admin, .. }: Call) -> Json<BudgetList> {
     Json(BudgetList { budgets: all.collect() })
 }
 
-/// What is `left` is that of the bucket that has least, `left_for` says which.
+/// Summarizes a budget. `left` and `left_for` describe the bucket with the lowest balance.
 fn one(
     budget: &Budget,
     buckets: &[BucketView],
@@ -154,7 +154,7 @@ fn listed(budget: &Budget, bucket: &BucketView) -> BucketStatus {
     }
 }
 
-/// None for never.
+/// Returns `None` for `Timestamp::NEVER`.
 fn known(at: Timestamp) -> Option<u64> {
     (at < Timestamp::NEVER).then_some(at.0)
 }

@@ -14,11 +14,11 @@ const DASHBOARD: &str = concat!(
     include_str!("dashboard/show.js"),
     "</script>"
 );
-/// Nothing from elsewhere, and nothing to elsewhere.
+/// The Content Security Policy. The page may load from and connect to only this node.
 const DASHBOARD_MAY: &str = "default-src 'none'; script-src 'unsafe-inline'; style-src 'unsafe-inline'; connect-src 'self'; \
                              frame-ancestors 'none'; base-uri 'none'; form-action 'none'";
 
-/// The same for everybody, and without any figure: those it asks for, with the token that it is given.
+/// Returns the static page. It contains no data, and fetches that with the token that the user enters.
 pub(super) fn page() -> Response {
     let mut page = response(StatusCode::OK, "text/html; charset=utf-8", DASHBOARD);
     let headers = page.headers_mut();

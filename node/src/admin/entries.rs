@@ -1,6 +1,6 @@
-//! What operators do to budgets on purpose: give more for this window, have one begin anew. Each is an entry in the ledger, with
-//! a reason and a name, that stands beside what was spent: so a strict budget never lets more be spent than its limit and what was
-//! given. The same id is entered once, however often it is said.
+//! Manual budget adjustments: top-ups for the current window, and resets. Each is a ledger entry with a reason and an
+//! operator, recorded separately from spending. A strict budget therefore never spends more than its limit plus its
+//! adjustments. Requests with the same ID are idempotent.
 
 use http::StatusCode;
 use schemars::JsonSchema;
@@ -21,21 +21,21 @@ use super::reply::{ApiError, JSON, Json, JsonResult};
 use super::route::Call;
 
 pub(super) const GIVE: &str = "/v1/budgets/give";
-/// So many keys are named to somebody who named none of them.
+/// The maximum number of bucket keys listed in an error message.
 const MOST_NAMED: usize = 20;
-/// Who did it, where nobody says.
+/// The operator name used if the request has none.
 const SOMEBODY: &str = "admin API";
 
-/// What an operator sends.
+/// A request to top up or reset a budget.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Wish {
-    /// Its name; without its namespace, if there is but one.
+    /// The budget's name. The namespace is optional if the name is unique.
     budget: String,
-    /// Which bucket of a divided budget.
+    /// The bucket to adjust, if the budget has `per`.
     #[serde(rename = "for")]
     whom: Option<String>,
-    /// As in manifests; only to give.
+    /// The amount to add, in the same format as in manifests. Omit it for a reset.
     #[schemars(extend("type" = ["string", "number", "null"]))]
     amount: Option<Value>,
     reason: String,
@@ -68,22 +68,22 @@ struct BucketChange {
     amount: i64,
 }
 
-/// Enters what a request asks for, and answers with the entry.
+/// Records the requested adjustment and returns the ledger entry.
 pub(super) async fn enter(Call { admin, uri, body, .. }: Call) -> JsonResult<AdjustmentRecord> {
-    // A page in a browser on this machine can send anything without asking, but not this type.
+    // Prevents CSRF: browsers cannot send this content type cross-origin without a preflight.
     if body.media_type != JSON {
-        let why = format!("expected the content type {JSON}, `{}` came", body.media_type);
+        let why = format!("expected the content type {JSON}, got `{}`", body.media_type);
         return Err(ApiError::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, why));
     }
     let (member, gives) = (&admin.gateway.member, uri.path() == GIVE);
     let wish: Wish = body.json().await?;
     if gives != wish.amount.is_some() {
-        return Err(ApiError::bad_request("amount: expected one to give, and none to begin anew"));
+        return Err(ApiError::bad_request("amount: required for give, not allowed for reset"));
     }
     let id = wish.id.clone().unwrap_or_else(|| format!("{:016x}", rand::random::<u64>()));
     let unsure = |why: String| {
         ApiError::unavailable(format!(
-            "it is not certain that anything was entered; do it again with the id {id}: {why}"
+            "the adjustment may not have been recorded; retry with the id {id}: {why}"
         ))
     };
     caught_up(member).await.map_err(unsure)?;
@@ -101,11 +101,11 @@ pub(super) async fn enter(Call { admin, uri, body, .. }: Call) -> JsonResult<Adj
         let booked = ledger.adjustments().find(|booked| booked.entry.id == id);
         booked
             .map(|booked| Json(shown(ledger, booked)))
-            .ok_or_else(|| unsure("it is not in the log".to_owned()))
+            .ok_or_else(|| unsure("entry not found in the log".to_owned()))
     })
 }
 
-/// A budget, and when it is looked at.
+/// A budget in the ledger at a given time.
 #[derive(Clone, Copy)]
 struct Looked<'l> {
     ledger: &'l Ledger,
@@ -114,7 +114,7 @@ struct Looked<'l> {
     now: Timestamp,
 }
 
-/// What to enter: nothing where the id is known.
+/// Builds the ledger entries for a request. Returns none if `id` is already recorded.
 fn entries(ledger: &Ledger, wish: &Wish, id: &str, now: Timestamp) -> Result<Vec<Adjustment>, ApiError> {
     if ledger.adjustments().any(|booked| booked.entry.id == id) {
         return Ok(Vec::new());
@@ -153,22 +153,22 @@ fn find<'l>(ledger: &'l Ledger, name: &str) -> Result<(BudgetId, &'l Budget), Ap
     match found.as_slice() {
         [one] => Ok(*one),
         [] => Err(ApiError::not_found(format!(
-            "there is no budget `{name}`; GET /v1/budgets names those that there are"
+            "there is no budget `{name}`; GET /v1/budgets lists all budgets"
         ))),
         several => {
             let names: Vec<&str> = several.iter().map(|(_, budget)| budget.name.as_str()).collect();
-            Err(ApiError::not_found(format!("`{name}` is the name of several budgets: {}", names.join(", "))))
+            Err(ApiError::not_found(format!("`{name}` matches several budgets: {}", names.join(", "))))
         }
     }
 }
 
-/// More for one bucket in its window.
+/// Builds a top-up for one bucket in its current window.
 fn given(looked: Looked<'_>, whom: Option<&str>, amount: &Value) -> Result<BucketAdjustment, ApiError> {
     let Looked { number, budget, now, .. } = looked;
     let text = amount.as_str().map_or_else(|| amount.to_string(), str::to_owned);
     let amount = tollgate_crds::read_amount(&text, &budget.unit)
-        .and_then(|amount| if amount > 0 { Ok(amount) } else { Err("more than nothing".to_owned()) })
-        .map_err(|expected| ApiError::bad_request(format!("amount: expected {expected}, `{text}` came")))?;
+        .and_then(|amount| if amount > 0 { Ok(amount) } else { Err("a positive amount".to_owned()) })
+        .map_err(|expected| ApiError::bad_request(format!("amount: expected {expected}, got `{text}`")))?;
     let window = budget.window.span_at(now).map(|span| span.start);
     let key = match (budget.per.is_empty(), whom) {
         (true, None) => Key::default(),
@@ -177,11 +177,11 @@ fn given(looked: Looked<'_>, whom: Option<&str>, amount: &Value) -> Result<Bucke
             several => return Err(unclear(budget, whom, several)),
         },
     };
-    let amount = i64::try_from(amount).map_err(|_| ApiError::bad_request("amount: expected less"))?;
+    let amount = i64::try_from(amount).map_err(|_| ApiError::bad_request("amount: value is too large"))?;
     Ok(BucketAdjustment { bucket: BucketName { budget: number, key }, window, amount })
 }
 
-/// What makes buckets whole: all that there are, or those that are meant.
+/// Builds the adjustments that reset the selected buckets.
 fn whole_again(looked: Looked<'_>, whom: Option<&str>) -> Result<Vec<BucketAdjustment>, ApiError> {
     let lacking = meant(looked, whom)?.into_iter().filter(|bucket| bucket.missing > 0);
     let changes: Vec<_> = lacking
@@ -192,13 +192,13 @@ fn whole_again(looked: Looked<'_>, whom: Option<&str>) -> Result<Vec<BucketAdjus
         })
         .collect();
     if changes.is_empty() {
-        let why = format!("{} is whole: nothing of it was spent in this window", looked.budget.name);
+        let why = format!("{} needs no reset: nothing was spent in this window", looked.budget.name);
         return Err(ApiError::conflict(why));
     }
     Ok(changes)
 }
 
-/// The open buckets of the current window that `whom` names; all of them where it names nobody.
+/// Returns the current window's open buckets that match `selector`, or all of them if it is `None`.
 fn meant(looked: Looked<'_>, whom: Option<&str>) -> Result<Vec<BucketView>, ApiError> {
     let Looked { ledger, number, budget, now } = looked;
     let current = |bucket: &BucketView| {
@@ -211,20 +211,20 @@ fn meant(looked: Looked<'_>, whom: Option<&str>) -> Result<Vec<BucketView>, ApiE
     if found.is_empty() { Err(unclear(budget, Some(whom), &others)) } else { Ok(found) }
 }
 
-/// Names the keys that there are, or those among them that `whom` could mean.
+/// Builds the error for a missing, unknown or ambiguous `for`, listing the candidate buckets.
 fn unclear(budget: &Budget, whom: Option<&str>, buckets: &[BucketView]) -> ApiError {
     let per: Vec<String> = budget.per.iter().map(ToString::to_string).collect();
-    let came = whom.map(|whom| format!(", `{whom}` came")).unwrap_or_default();
+    let came = whom.map(|whom| format!(", got `{whom}`")).unwrap_or_default();
     if per.is_empty() {
         return ApiError::bad_request(format!(
-            "for: expected nothing, since {} is not divided{came}",
+            "for: expected no value, because {} has no `per`{came}",
             budget.name
         ));
     }
     if buckets.is_empty() {
         let (name, per) = (&budget.name, per.join(", "));
         return ApiError::bad_request(format!(
-            "for: expected a {per} of whom something is counted, and there is none yet in this window of {name}"
+            "for: expected a {per} with recorded usage, but {name} has none in this window yet"
         ));
     }
     let named = buckets.iter().take(MOST_NAMED).map(|bucket| bucket.name.key.describe(&budget.per));
@@ -236,7 +236,7 @@ fn unclear(budget: &Budget, whom: Option<&str>, buckets: &[BucketView]) -> ApiEr
 
 fn taken(applied: &Applied) -> Result<(), ApiError> {
     let Applied::Quota(outcomes) = applied else {
-        return Err(ApiError::conflict(format!("the ledger does not take it: {applied:?}")));
+        return Err(ApiError::conflict(format!("the ledger rejected the adjustment: {applied:?}")));
     };
     let rejected = outcomes.iter().find_map(|outcome| match outcome {
         Outcome::Rejected(why) => Some(why),
@@ -247,19 +247,19 @@ fn taken(applied: &Applied) -> Result<(), ApiError> {
     match rejected {
         None => Ok(()),
         Some(Rejected::Invalid { field, .. }) if field == "buckets.window" => Err(ApiError::conflict(
-            "the window ended just now: look again whether it is still needed".to_owned(),
+            "the window just ended; check whether the adjustment is still needed".to_owned(),
         )),
         Some(Rejected::Invalid { field, expected }) => {
             Err(ApiError::bad_request(format!("{field}: expected {expected}")))
         }
-        Some(why) => Err(ApiError::conflict(format!("the ledger does not take it: {why:?}"))),
+        Some(why) => Err(ApiError::conflict(format!("the ledger rejected the adjustment: {why:?}"))),
     }
 }
 
-/// What operators entered, the oldest first.
+/// Lists the manual adjustments, oldest first.
 pub(super) async fn log(Call { admin, .. }: Call) -> JsonResult<AdjustmentLog> {
     let member = &admin.gateway.member;
-    caught_up(member).await.map_err(|why| ApiError::unavailable(format!("no current answer: {why}")))?;
+    caught_up(member).await.map_err(|why| ApiError::unavailable(format!("cannot read the latest state: {why}")))?;
     let entries = member.node.replica().look(|state| {
         let ledger = state.quota();
         ledger.adjustments().map(|booked| shown(ledger, booked)).collect()

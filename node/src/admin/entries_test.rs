@@ -83,13 +83,13 @@ fn wishes_are_taken_or_told_what_is_wrong() {
         (json!({"budget": "al", "amount": 7}),                             Err("there is no budget `al`"), "a typing mistake"),
         (json!({"budget": "a/all", "amount": "7 USD"}),                    Err("a whole number"),        "tokens are no money"),
         (json!({"budget": "money", "amount": "7"}),                        Err("a sum in USD"),          "nor the other way"),
-        (json!({"budget": "a/all", "amount": 0}),                          Err("more than nothing"),     "nothing"),
+        (json!({"budget": "a/all", "amount": 0}),                          Err("a positive amount"),     "nothing"),
         (json!({"budget": "a/all", "amount": -7}),                         Err("a whole number"),        "less than nothing"),
         (json!({"budget": "a/each", "amount": 7}),                         Err("user=alice; user=bob"),  "to whom"),
-        (json!({"budget": "a/each", "amount": 7, "for": "carol"}),         Err("one of user=alice; user=bob, `carol` came"), "those that there are"),
-        (json!({"budget": "a/all", "amount": 7, "for": "alice"}),          Err("a/all is not divided"),  "nobody has a part of it"),
+        (json!({"budget": "a/each", "amount": 7, "for": "carol"}),         Err("one of user=alice; user=bob, got `carol`"), "those that there are"),
+        (json!({"budget": "a/all", "amount": 7, "for": "alice"}),          Err("a/all has no `per`"),  "nobody has a part of it"),
         (json!({"budget": "a/all", "by": "\u{1b}[2J"}),                    Err("by: expected a line"),   "no terminal is told anything"),
-        (json!({"budget": "b/all"}),                                       Err("b/all is whole"),        "there is nothing to begin anew"),
+        (json!({"budget": "b/all"}),                                       Err("b/all needs no reset"),        "there is nothing to begin anew"),
     ];
     for (wish, want, why) in rows {
         match (wished(&ledger, wish.clone()), want) {
@@ -108,7 +108,7 @@ fn the_same_id_is_entered_once() {
     ledger.apply(&Command::Adjust(Box::new(first)), NOW);
     assert!(entries(&ledger, &wish, "id", NOW).is_ok_and(|again| again.is_empty()), "it is known");
     let again = entries(&ledger, &wish, "other", NOW).expect_err("nothing was spent since").message;
-    assert!(again.contains("is whole"), "{again}");
+    assert!(again.contains("needs no reset"), "{again}");
     let booked: Vec<Value> = ledger.adjustments().map(|booked| json!(shown(&ledger, booked))).collect();
     assert_eq!(booked[0]["changes"][0]["for"], "everybody");
     assert_eq!((&booked[0]["changes"][0]["amount"], &booked[0]["by"]), (&json!(30), &json!(SOMEBODY)));

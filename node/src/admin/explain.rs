@@ -1,5 +1,5 @@
-//! What a call would meet, without making it: its consumer, its route, and for each backend the budgets and what is left of them.
-//! It looks into the same tables as a request, and holds nothing.
+//! Explains how a request would be handled: its consumer, its route, and each backend's budgets and balances. Uses the
+//! same tables as a real request, but reserves nothing.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,12 +24,12 @@ use super::reply::{ApiError, Json, JsonResult};
 use super::route::Call;
 use crate::identity::consumer::ANONYMOUS;
 
-/// It is posted, so that no key stands in an address.
+/// The model request to explain. Sent with POST to keep API keys out of URLs.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct ExplainRequest {
     model: String,
-    /// The key itself, or `consumer/name`.
+    /// The API key, or its name as `consumer/name`.
     key: Option<String>,
     consumer: Option<String>,
     host: Option<String>,
@@ -76,17 +76,17 @@ struct BackendVerdict {
     budgets: Vec<BucketForecast>,
     /// Why a budget would not pay for this backend.
     unpaid: Option<String>,
-    /// What that budget would do then.
+    /// The `onExhausted` action of that budget.
     #[schemars(with = "Option<super::schemas::OnExhausted>")]
     then: Option<OnExhausted>,
 }
 
-/// Answers `/v1/explain`.
+/// Handles `/v1/explain`.
 pub(super) async fn explain(Call { admin, body, .. }: Call) -> JsonResult<Explanation> {
     let call: ExplainRequest = body.json().await?;
     let headers = call.headers.iter().map(|(name, value)| Some((name.parse().ok()?, value.parse().ok()?)));
     let mut headers = headers.collect::<Option<HeaderMap>>().ok_or_else(|| {
-        ApiError::bad_request("headers: expected names and values that HTTP allows".to_owned())
+        ApiError::bad_request("headers: expected valid HTTP header names and values".to_owned())
     })?;
     if let Ok(model) = call.model.parse() {
         headers.insert("x-ai-eg-model", model);
@@ -97,7 +97,7 @@ pub(super) async fn explain(Call { admin, body, .. }: Call) -> JsonResult<Explan
     Ok(Json(told))
 }
 
-/// The ledger hears of a budget a moment after it was made. A call would wait for that, too.
+/// Waits until the ledger has every configured budget. A real request also waits for a new budget.
 async fn budgets_are_kept(admin: &Admin) {
     let (config, cluster) = (admin.gateway.config.latest(), &admin.gateway.history.cluster);
     for kept in config.snapshot.quota.budgets.all() {
@@ -107,7 +107,7 @@ async fn budgets_are_kept(admin: &Admin) {
     }
 }
 
-/// Writes down each step. An error is why the call would be refused.
+/// Records each step in `explanation`. An error is the reason why the request would be refused.
 fn follow(
     admin: &Admin,
     call: &ExplainRequest,
@@ -120,7 +120,7 @@ fn follow(
     told.route = rule.map(|rule| {
         let guard = rule.access.as_ref().filter(|access| access.jwt.is_some() || access.api_keys.is_some());
         let note =
-            guard.map(|_| "a SecurityPolicy guards this route; its own keys and tokens are not checked here");
+            guard.map(|_| "a SecurityPolicy protects this route; its API keys and tokens are not checked here");
         MatchedRoute {
             route: rule.route.to_string(),
             gateway: rule.gateway.to_string(),
@@ -170,7 +170,7 @@ fn follow(
     decides.unpaid.clone().map_or(Ok(()), Err)
 }
 
-/// At the first listener that has one.
+/// Returns the matching rule of the first listener that has one.
 fn rule<'s>(snapshot: &'s Snapshot, call: &ExplainRequest, headers: &HeaderMap) -> Option<&'s Arc<Rule>> {
     let host = call.host.as_deref().unwrap_or("localhost").to_ascii_lowercase();
     snapshot.listeners.iter().find_map(|listener| {
@@ -201,7 +201,7 @@ fn consumer<'t>(
     match &call.consumer {
         Some(name) => only(table.all().iter().filter(|one| is_named(name, &one.full_name)), "name").map(Some),
         None if table.is_open() => Ok(None),
-        None => Err("callers need a key: name a key or a consumer".to_owned()),
+        None => Err("authentication is required: specify a key or a consumer".to_owned()),
     }
 }
 
@@ -224,9 +224,9 @@ fn backend(cluster: &Cluster, snapshot: &Snapshot, facts: &RequestFacts<'_>) -> 
         }
         let standing = key.ok().and_then(|key| standing(cluster, kept, key));
         let why = match &standing {
-            None => Some("has no bucket for this call"),
+            None => Some("has no bucket for this request"),
             Some(_) if kept.budget.enforcement == Enforcement::Shadow => None,
-            Some(_) if counts_cost && price.is_none() => Some("counts money, and the model has no price"),
+            Some(_) if counts_cost && price.is_none() => Some("limits cost, but the model has no price"),
             Some(standing) => (standing.spent >= standing.allowed).then_some("has nothing left"),
         };
         verdicts.push((
@@ -254,7 +254,7 @@ fn backend(cluster: &Cluster, snapshot: &Snapshot, facts: &RequestFacts<'_>) -> 
     }
 }
 
-/// A bucket that nobody has used is whole.
+/// Returns a bucket's status. An unused bucket has its full allowance.
 fn standing(cluster: &Cluster, kept: &KeptBudget, key: &str) -> Option<Standing> {
     cluster.look(|state| {
         let (ledger, now) = (state.quota(), clock::stamp().max(state.quota().now()));

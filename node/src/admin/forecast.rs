@@ -1,4 +1,4 @@
-//! Whether the money will last: the scarcest buckets, how they were spent, and where that leads.
+//! Budget forecasts: spending history and projection for the most used buckets.
 
 use std::cmp::Reverse;
 
@@ -50,7 +50,7 @@ struct Refill {
     every_ms: u64,
 }
 
-/// Answers `/v1/budgets/forecast`.
+/// Handles `/v1/budgets/forecast`.
 pub(super) async fn list(Call { admin, .. }: Call) -> Json<Forecast> {
     let cluster = &admin.gateway.history.cluster;
     let mut scarcest = survey::scarcest(cluster, |_| {});

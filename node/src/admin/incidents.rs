@@ -1,4 +1,4 @@
-//! What was refused, cut or failed over, on whichever node it was: the one that is asked asks the others.
+//! Searches all nodes for requests that were refused, truncated or failed over.
 
 use std::cmp::Reverse;
 
@@ -27,7 +27,7 @@ pub(super) struct NodeIncident {
     pub(super) node_name: String,
 }
 
-/// A node whose records are missing from the result, in whole or in part.
+/// A node whose records are partly or completely missing from the result.
 #[derive(Serialize, JsonSchema)]
 pub(super) struct UnansweredNode {
     pub(super) node: u64,
@@ -62,7 +62,7 @@ pub(super) fn parameters() -> Vec<Parameter> {
     filters.chain([kind, at, question::SINCE, question::UNTIL, question::TIME_ZONE]).collect()
 }
 
-/// Answers `/v1/incidents`.
+/// Handles `/v1/incidents`.
 pub(super) async fn list(Call { admin, uri, .. }: Call) -> JsonResult<IncidentList> {
     let search = read(uri.query()).map_err(ApiError::bad_request)?;
     let result = search_cluster(&admin.gateway.history, &search)?;
@@ -123,7 +123,7 @@ fn read(query: Option<&str>) -> Result<Search, String> {
             }
             "time_zone" => {}
             "kind" if !KINDS.contains(&value.as_str()) => {
-                return Err(format!("kind: expected refused, cut or failed_over, `{value}` came"));
+                return Err(format!("kind: expected refused, cut or failed_over, got `{value}`"));
             }
             field if Search::FIELDS.contains(&field) => {
                 search.filters.retain(|(known, _)| known != field);
@@ -131,7 +131,7 @@ fn read(query: Option<&str>) -> Result<Search, String> {
             }
             _ => {
                 return Err(format!(
-                    "expected {}, at, since, until or time_zone, `{name}` came",
+                    "expected {}, at, since, until or time_zone, got `{name}`",
                     Search::FIELDS.join(", ")
                 ));
             }

@@ -1,4 +1,4 @@
-//! Keys of Consumers: all of them, and changes to one Consumer's. What is changed is its resource, as it was written.
+//! Lists and edits the API keys of Consumers. An edit changes the source of the Consumer resource.
 
 use std::collections::HashMap;
 
@@ -16,21 +16,21 @@ use super::resources::{ChangeOptions, ChangeResult, Wish, change};
 use super::route::Call;
 use crate::config::entry::Holdings;
 
-/// So many of the newest rows in volumes are searched for the last use of keys.
+/// The number of most recent volume rows searched for each key's last use.
 const SEARCHED_ROWS: u64 = 1_000_000;
 const NAMESPACE: &str = "default";
 
-/// What somebody wants of a Consumer's keys.
+/// A change to a Consumer's API keys.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct KeyWish {
     /// `name` or `namespace/name`.
     consumer: String,
-    /// A key as manifests have it. With `like`, what it says not is as that one has it.
+    /// A key to add, in the same format as in manifests. If `like` names an existing key, its `limitedTo` is copied.
     add: Option<Value>,
-    /// A key that ends at a stated moment: its `name` and `notAfter`.
+    /// A key to expire: its `name` and `notAfter`.
     end: Option<End>,
-    /// The name of one that ends now.
+    /// The name of a key to revoke immediately.
     remove: Option<String>,
 }
 
@@ -56,14 +56,14 @@ struct KeyStatus {
     last_used: Option<String>,
 }
 
-/// Whose keys there are.
+/// Lists the keys of all consumers.
 pub(super) async fn list(Call { admin, .. }: Call) -> Json<KeyList> {
     let config = admin.gateway.config.latest();
     let mut keys: Vec<&Holder> = config.snapshot.quota.consumers.keys().collect();
     keys.sort_by(|one, other| one.key.cmp(&other.key));
-    // Keys are listed whatever is wrong with the ledger: somebody may have to revoke one.
+    // List keys even if the ledger query fails, because an operator may need to revoke one.
     let last = last_used(&admin)
-        .inspect_err(|why| tracing::warn!("the last use of keys is not known: {why:?}"))
+        .inspect_err(|why| tracing::warn!("cannot determine when keys were last used: {why:?}"))
         .unwrap_or_default();
     let shown = keys.into_iter().map(|Holder { consumer, key, not_after_s, .. }| {
         let name = key.strip_prefix(&*consumer.full_name).unwrap_or(key).trim_start_matches('/');
@@ -77,7 +77,7 @@ pub(super) async fn list(Call { admin, .. }: Call) -> Json<KeyList> {
     Json(KeyList { keys: shown.collect() })
 }
 
-/// The hour of each key's last use, by its full name.
+/// Maps each key's full name to the hour of its last use.
 fn last_used(admin: &Admin) -> Result<HashMap<String, String>, Unanswered> {
     let (archiver, mut rows) = (&admin.gateway.history.archiver, 0);
     let too_old = archiver.archive().volumes.iter().rev().find_map(|volume| {
@@ -98,14 +98,14 @@ fn last_used(admin: &Admin) -> Result<HashMap<String, String>, Unanswered> {
         .collect())
 }
 
-/// Does what is wanted, or says why not.
+/// Adds, expires or removes a key.
 pub(super) async fn edit(Call { admin, operator, body, .. }: Call) -> JsonResult<ChangeResult> {
     let wish = Wish::Keys(body.json().await?);
     change(&admin, &wish, ChangeOptions::DEFAULT, &operator).await
 }
 
 impl KeyWish {
-    /// The Consumer as it is to be written.
+    /// Returns the Consumer with this change applied.
     pub(super) fn written(&self, holdings: &Holdings) -> Result<Written, ApiError> {
         let (namespace, name) = self.consumer.split_once('/').unwrap_or((NAMESPACE, &self.consumer));
         let is_it =
@@ -113,7 +113,7 @@ impl KeyWish {
         let held = holdings.iter().find(|(key, _)| is_it(key)).map(|(_, held)| &held.entry.written);
         let mut object = match held {
             Some(written) => {
-                written.as_written().ok_or_else(|| ApiError::unprocessable("it has mistakes of its own"))?
+                written.as_written().ok_or_else(|| ApiError::unprocessable("the stored Consumer is invalid"))?
             }
             None if self.add.is_some() && self.end.is_none() => json!({
                 "apiVersion": "tollgate.dev/v1alpha1", "kind": "Consumer",
@@ -126,7 +126,7 @@ impl KeyWish {
         }
         let keys = object["spec"]["apiKeys"]
             .as_array_mut()
-            .ok_or_else(|| ApiError::unprocessable("spec.apiKeys is no list"))?;
+            .ok_or_else(|| ApiError::unprocessable("spec.apiKeys is not a list"))?;
         self.edit(keys)?;
         let text = object.to_string();
         Ok(held.map_or_else(|| Written::plain("api", &text), |held| held.with_text(&text)))
@@ -143,7 +143,7 @@ impl KeyWish {
                 add["limitedTo"] = limits.clone();
             }
             if keys.iter().any(|key| key["name"] == add["name"]) {
-                return Err(ApiError::unprocessable(format!("{} has a key of that name", self.consumer)));
+                return Err(ApiError::unprocessable(format!("{} already has a key with that name", self.consumer)));
             }
             keys.push(add);
         }

@@ -1,5 +1,5 @@
-//! The admin API: is this node alive, is it ready, what does it count, what is wrong with its configuration. On a thread
-//! and a runtime of its own, so that it answers when requests overwhelm the rest.
+//! The admin API: probes, metrics, status and management operations. It has its own thread and runtime, so it stays
+//! responsive when the data plane is overloaded.
 //!
 //! [`routes`] lists every operation. [`router`] and [`openapi`] are built from that table.
 
@@ -48,19 +48,19 @@ use crate::kubernetes::JoinSecret;
 use crate::request::gateway::Gateway;
 use crate::telemetry::metrics::Gauges;
 
-/// After an accept failed for lack of something, give it time to come back.
+/// The backoff after `accept` fails, for example when file descriptors run out.
 const ACCEPT_PAUSE: std::time::Duration = std::time::Duration::from_millis(100);
 
-/// HTTP/2 clients that vanished are noticed by pings; HTTP/1 has a time for its heads.
+/// Pings detect dead HTTP/2 clients. HTTP/1 has a header read timeout instead.
 const PING_AFTER: std::time::Duration = std::time::Duration::from_secs(30);
 const PING_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(20);
 
-/// Questions that are answered at the same time; more wait.
+/// The maximum number of concurrent requests. Further requests wait.
 const MOST_QUESTIONS: usize = 16;
-/// Queries of the ledger have room of their own: they may take minutes and much memory.
+/// Ledger queries have a separate limit, because they can take minutes and use a lot of memory.
 const MOST_QUERIES: usize = 4;
 
-/// Room for what is answered at the same time.
+/// Concurrency limits of the admin API.
 pub(crate) struct Room {
     questions: Arc<Semaphore>,
     queries: Arc<Semaphore>,
@@ -75,32 +75,32 @@ impl Default for Room {
     }
 }
 
-/// What the admin API shows.
+/// State shared by the admin handlers.
 pub(crate) struct Admin {
     pub(crate) gateway: Arc<Gateway>,
     pub(crate) prometheus: PrometheusHandle,
     pub(crate) gauges: Gauges,
     pub(crate) draining: watch::Receiver<bool>,
     pub(crate) store: Arc<Store>,
-    /// Asked for wherever one is set, on loopback too: others may be on this machine, or a proxy in front.
+    /// If set, required even on loopback, because the host may have other users or a reverse proxy.
     pub(crate) token: Option<String>,
     /// The Kubernetes Secret from which new nodes read the join token.
     pub(crate) join_secret: Option<JoinSecret>,
     pub(crate) room: Room,
 }
 
-/// Refuses to stand in the open without a token.
+/// Rejects a non-loopback address if no token is set.
 pub(crate) fn check(address: SocketAddr, token: Option<&str>) -> Result<(), String> {
     if address.ip().is_loopback() || token.is_some_and(|token| !token.is_empty()) {
         Ok(())
     } else {
         Err(format!(
-            "--admin {address} is not a loopback address: set TOLLGATE_ADMIN_TOKEN to the token that it shall ask for"
+            "--admin {address} is not a loopback address: set TOLLGATE_ADMIN_TOKEN to enable authentication"
         ))
     }
 }
 
-/// Serves until the process ends. Blocks: meant for a thread of its own.
+/// Serves until the process exits. Blocks, so it needs a dedicated thread.
 pub(crate) fn serve(listener: std::net::TcpListener, admin: Admin) -> std::io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let prometheus = admin.prometheus.clone();
@@ -113,7 +113,7 @@ pub(crate) fn serve(listener: std::net::TcpListener, admin: Admin) -> std::io::R
             let (stream, peer) = match listener.accept().await {
                 Ok(accepted) => accepted,
                 Err(error) => {
-                    // Such as too many open files: it passes, and the probes must find somebody afterwards.
+                    // Errors such as too many open files are transient. Keep listening so that probes succeed later.
                     tracing::warn!(%error, "the admin API could not accept a connection");
                     tokio::time::sleep(ACCEPT_PAUSE).await;
                     continue;
@@ -137,7 +137,7 @@ pub(crate) fn serve(listener: std::net::TcpListener, admin: Admin) -> std::io::R
     })
 }
 
-/// Histograms collect raw samples until somebody sorts them in; without this they would grow until the next scrape.
+/// Drains raw histogram samples, which would otherwise accumulate until the next scrape.
 async fn upkeep(prometheus: PrometheusHandle) {
     loop {
         tokio::time::sleep(std::time::Duration::from_secs(1)).await;
@@ -148,17 +148,17 @@ async fn upkeep(prometheus: PrometheusHandle) {
 /// Checks the token. Without one, rejects cross-site requests from browsers.
 fn authenticate<B>(token: Option<&str>, request: &Request<B>) -> Result<(), ApiError> {
     if token.is_none() && is_of_a_web_page(request.uri(), request.headers()) {
-        let why = "without TOLLGATE_ADMIN_TOKEN, only what calls this address or localhost is answered, and no page of another site";
+        let why = "without TOLLGATE_ADMIN_TOKEN, the host must be an IP address or localhost, and cross-origin requests are forbidden";
         return Err(ApiError::new(StatusCode::FORBIDDEN, why));
     }
-    let why = "expected the admin token as a bearer token; the commands send TOLLGATE_ADMIN_TOKEN";
+    let why = "expected the admin token as a bearer token; the CLI reads it from TOLLGATE_ADMIN_TOKEN";
     authorized(token, request.headers())
         .then_some(())
         .ok_or_else(|| ApiError::new(StatusCode::UNAUTHORIZED, why))
 }
 
-/// Browsers reach loopback for any page: those say where a request comes from that changes something, and a name that was
-/// made to point here is in the host.
+/// Detects cross-site browser requests, which can reach loopback from any page. `Origin` reveals state-changing
+/// requests, and `Host` reveals DNS rebinding.
 fn is_of_a_web_page(uri: &Uri, headers: &HeaderMap) -> bool {
     let text = |name| headers.get(name).and_then(|value: &http::HeaderValue| value.to_str().ok());
     let host = uri.authority().map(Authority::as_str).or_else(|| text(header::HOST)).unwrap_or_default();
@@ -170,7 +170,7 @@ fn is_of_a_web_page(uri: &Uri, headers: &HeaderMap) -> bool {
     !is_here || origin.is_some_and(|origin| origin != host)
 }
 
-/// Compared without an early end, so that the time tells nothing of how much was right.
+/// Checks the bearer token in constant time to prevent timing attacks.
 fn authorized(token: Option<&str>, headers: &HeaderMap) -> bool {
     let Some(token) = token else {
         return true;

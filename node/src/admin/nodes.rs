@@ -1,4 +1,4 @@
-//! What the admin API tells of the cluster's nodes, and what it has them do. Any node answers.
+//! Node status and membership operations. Any node can respond.
 
 use std::time::Duration;
 
@@ -16,13 +16,13 @@ use super::reply::{Accepted, ApiError, Json, JsonResult};
 use super::route::Call;
 use crate::member::Member;
 
-/// An answer that has to be current waits this long for the leader.
+/// How long a consistent read or a write waits for the leader.
 pub(super) const CATCH_UP: Duration = Duration::from_secs(5);
-/// The membership changes in two entries; who asks for it waits this long to see it.
+/// How long a request waits for a promotion, which takes two log entries.
 const PROMOTION: Duration = Duration::from_secs(5);
-/// A large store takes seconds to be written.
+/// A large snapshot takes seconds to write.
 const SNAPSHOT: Duration = Duration::from_mins(1);
-/// Between two looks whether it is done.
+/// The interval between checks for completion.
 pub(super) const LOOK: Duration = Duration::from_millis(50);
 
 #[derive(Serialize, JsonSchema)]
@@ -35,7 +35,7 @@ pub(super) struct NodeStatus {
     /// `voter` or `learner`.
     role: &'static str,
     leader: bool,
-    /// Whether gossip sees the node. If not, the fields that it reports itself are null.
+    /// Whether the node is visible in gossip. If not, its self-reported fields are null.
     seen: bool,
     stays_learner: Option<bool>,
     duty: Option<&'static str>,
@@ -125,7 +125,7 @@ pub(super) async fn list(Call { admin, .. }: Call) -> Json<Vec<NodeStatus>> {
     Json(nodes(&admin.gateway.member))
 }
 
-/// This node and the others, as `/v1/status` and `/v1/nodes` have them.
+/// Lists all nodes for `/v1/status` and `/v1/nodes`.
 fn nodes(member: &Member) -> Vec<NodeStatus> {
     let node = &member.node;
     let metrics = node.metrics();
@@ -153,7 +153,7 @@ fn nodes(member: &Member) -> Vec<NodeStatus> {
     })
 }
 
-/// Consensus, leases, journal, as `/v1/status` has them.
+/// Returns the Raft, lease and journal state for `/v1/status`.
 pub(super) fn summary(member: &Member) -> ClusterStatus {
     let (node, stats) = (&member.node, member.wallet.stats());
     let (metrics, batcher) = (node.metrics(), node.batcher().stats());
@@ -192,12 +192,12 @@ pub(super) fn summary(member: &Member) -> ClusterStatus {
     }
 }
 
-/// A node never comes back.
+/// Permanently removes a stopped node.
 pub(super) async fn forget(Call { admin, path, .. }: Call) -> JsonResult<Forgotten> {
     let (member, node) = (&admin.gateway.member, node_id(&path[0])?);
     if serves(member, node) {
         let why = format!(
-            "node {node} is there and serves: stop it first, or let it leave by itself (tollgate node leave)"
+            "node {node} is still serving: stop it first, or make it leave the cluster (tollgate node leave)"
         );
         return Err(ApiError::conflict(why));
     }
@@ -211,7 +211,7 @@ pub(super) async fn forget(Call { admin, path, .. }: Call) -> JsonResult<Forgott
     Ok(Json(Forgotten { forgotten: node }))
 }
 
-/// A node votes from now on, instead of another one if need be.
+/// Makes a node a voter, replacing another voter if necessary.
 pub(super) async fn promote(Call { admin, path, .. }: Call) -> Result<Promotion, ApiError> {
     let (member, node) = (&admin.gateway.member, node_id(&path[0])?);
     caught_up(member).await.map_err(ApiError::unavailable)?;
@@ -224,11 +224,11 @@ pub(super) async fn promote(Call { admin, path, .. }: Call) -> Result<Promotion,
     });
     let change = Proposal::Change(Box::new(known.map_err(ApiError::not_found)?));
     if !serves(member, node) {
-        let why = format!("node {node} is not there, or is leaving: it can't vote until it serves");
+        let why = format!("node {node} is unreachable or leaving: only a serving node can vote");
         return Err(ApiError::conflict(why));
     }
     if stays_learner(member, node) {
-        let why = format!("node {node} was started with --learner: it never votes");
+        let why = format!("node {node} was started with --learner and cannot vote");
         return Err(ApiError::conflict(why));
     }
     let forward = member.node.forward().clone();
@@ -240,10 +240,10 @@ pub(super) async fn promote(Call { admin, path, .. }: Call) -> Result<Promotion,
 }
 
 fn node_id(text: &str) -> Result<u64, ApiError> {
-    text.parse().map_err(|_| ApiError::bad_request(format!("expected a node's id, `{text}` came")))
+    text.parse().map_err(|_| ApiError::bad_request(format!("expected a node ID, got `{text}`")))
 }
 
-/// The leader sees to it step by step; where it can't now, it will as soon as it can.
+/// Waits for the leader to promote the node. After a timeout, the promotion stays pending.
 async fn promoted(member: &Member, node: u64) -> Promotion {
     let deadline = Instant::now() + PROMOTION;
     while !votes(member, node) && Instant::now() < deadline {
@@ -252,18 +252,18 @@ async fn promoted(member: &Member, node: u64) -> Promotion {
     if votes(member, node) {
         return Either::Left(Json(Promoted { promoted: node }));
     }
-    let why = "it does not vote yet: it will once it has the whole log and an odd number of nodes can vote";
+    let why = "the node will vote once it has the full log and the number of voters would be odd";
     Either::Right(Json(PromotionPending { preferred: node, waits: why }))
 }
 
-/// This node leaves for good.
+/// Permanently removes this node from the cluster.
 pub(super) async fn leave(Call { admin, .. }: Call) -> Result<Accepted<Leaving>, ApiError> {
     admin.gateway.history.archiver.may_leave().map_err(ApiError::conflict)?;
     admin.gateway.member.ask_to_leave().map_err(ApiError::conflict)?;
     Ok(Json(Leaving { leaving: admin.gateway.member.node.id() }))
 }
 
-/// Writes all that this node has applied to a file, from which it starts the next time.
+/// Writes a Raft snapshot of the applied state. The node loads it on its next start.
 pub(super) async fn snapshot(Call { admin, .. }: Call) -> JsonResult<SnapshotWritten> {
     let member = &admin.gateway.member;
     let written = || member.node.metrics().snapshot.as_ref().map_or(0, |at| at.index);
@@ -276,20 +276,20 @@ pub(super) async fn snapshot(Call { admin, .. }: Call) -> JsonResult<SnapshotWri
     }
     if written() < applied {
         let why =
-            format!("entry {applied} was not in a snapshot after {} s: see the log", SNAPSHOT.as_secs());
+            format!("no snapshot includes entry {applied} after {} s; see the node's log", SNAPSHOT.as_secs());
         return Err(ApiError::unavailable(why));
     }
     Ok(Json(SnapshotWritten { node: member.node.id(), entry: written() }))
 }
 
-/// Whether it votes, before and after a change that is under way: until that is over, those who voted before it decide.
+/// Whether the node is a voter. During joint consensus, it must be in both the old and the new configuration.
 fn votes(member: &Member, node: u64) -> bool {
     let metrics = member.node.metrics();
     let mut sets = metrics.membership_config.membership().get_joint_config().iter();
     sets.all(|voters| voters.contains(&node))
 }
 
-/// Whether it is there and takes requests.
+/// Whether the node is reachable and serving requests.
 fn serves(member: &Member, node: u64) -> bool {
     let peers = member.node.gossip().peers();
     peers.borrow().get(&node).is_some_and(|peer| peer.news.duty == Duty::Serving)
@@ -299,13 +299,13 @@ fn stays_learner(member: &Member, node: u64) -> bool {
     member.node.gossip().peers().borrow().get(&node).is_some_and(|peer| peer.about.stays_learner)
 }
 
-/// Waits until this node has what any node was told before.
+/// Waits until this node has applied all previously committed entries.
 pub(super) async fn caught_up(member: &Member) -> Result<(), String> {
     let forward = member.node.forward().clone();
     on(member, async move { forward.catch_up(CATCH_UP).await }).await
 }
 
-/// On the cluster's own runtime, where its connections live.
+/// Runs `task` on the cluster's runtime, which owns the peer connections.
 pub(super) async fn on<T: Send + 'static, E: std::fmt::Display + Send + 'static>(
     member: &Member,
     task: impl Future<Output = Result<T, E>> + Send + 'static,

@@ -1,4 +1,4 @@
-//! The API's descriptions of itself, generated from the route table: an OpenAPI 3.1 document and a plain-text index.
+//! Generates the OpenAPI 3.1 document and the plain-text index from the route table.
 
 use schemars::generate::SchemaSettings;
 use schemars::{JsonSchema, SchemaGenerator};

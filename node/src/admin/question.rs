@@ -1,5 +1,5 @@
-//! What is asked in a query: `consumer=…&group_by=model,day`. An unknown name or value is an error: a typing mistake must not
-//! pass for an answer to something else.
+//! Parses query strings such as `consumer=…&group_by=model,day`. Unknown names and values are errors, so that a typo
+//! cannot silently change the result.
 
 use jiff::Zoned;
 use tollgate_ledger::query::time;
@@ -17,7 +17,6 @@ pub(super) const UNTIL: Parameter =
 pub(super) const TIME_ZONE: Parameter =
     Parameter::new("time_zone", Values::Text, "An IANA time zone. The default is UTC.");
 
-/// No pattern is longer.
 const MOST_PATTERN_BYTES: usize = 300;
 
 /// A parameter that filters by the field of the same name.
@@ -25,20 +24,20 @@ pub(super) const fn filter(name: &'static str) -> Parameter {
     Parameter::new(name, Values::Text, "Filter by this field. `*` matches any text.")
 }
 
-/// Now, in the `time_zone` that a query names, or in UTC.
+/// Returns the current time in the query's `time_zone`, or in UTC.
 pub(super) fn now(pairs: &[(String, String)]) -> Result<Zoned, String> {
     let named = pairs.iter().rfind(|(name, _)| name == "time_zone").map_or("UTC", |(_, zone)| zone);
     Ok(clock::now().to_zoned(time::zone(named)?))
 }
 
-/// A time as milliseconds since 1970.
+/// Parses a time into Unix milliseconds.
 pub(super) fn moment_ms(name: &str, value: &str, now: &Zoned) -> Result<u64, String> {
     time::moment(value, now)
         .map(|at| at.as_millisecond().unsigned_abs())
         .map_err(|why| format!("{name}: {why}"))
 }
 
-/// A name, or a pattern for names.
+/// Checks the length of a name or wildcard pattern.
 pub(super) fn pattern(name: &str, value: &str) -> Result<String, String> {
     if value.len() > MOST_PATTERN_BYTES {
         return Err(format!("{name}: expected at most {MOST_PATTERN_BYTES} bytes"));
@@ -46,36 +45,36 @@ pub(super) fn pattern(name: &str, value: &str) -> Result<String, String> {
     Ok(value.to_owned())
 }
 
-/// How many of something.
+/// Parses a positive integer.
 pub(super) fn count(name: &str, value: &str) -> Result<usize, String> {
     value
         .parse()
         .ok()
         .filter(|count| *count > 0)
-        .ok_or_else(|| format!("{name}: expected a whole number above 0, `{value}` came"))
+        .ok_or_else(|| format!("{name}: expected a positive integer, got `{value}`"))
 }
 
-/// For how many hours a join token is valid; none: for ever.
+/// Parses a join token's lifetime in hours. `None` means no expiry.
 pub(super) fn valid_hours(query: Option<&str>) -> Result<Option<u32>, String> {
     let mut hours = None;
     for (name, value) in pairs(query) {
         if name != "valid_hours" {
-            return Err(format!("expected valid_hours, `{name}` came"));
+            return Err(format!("expected valid_hours, got `{name}`"));
         }
         let number = value.parse().ok().filter(|hours| *hours > 0);
         hours = Some(
-            number.ok_or_else(|| format!("valid_hours: expected a whole number above 0, `{value}` came"))?,
+            number.ok_or_else(|| format!("valid_hours: expected a positive integer, got `{value}`"))?,
         );
     }
     Ok(hours)
 }
 
-/// Names and values, decoded.
+/// Returns the decoded name-value pairs.
 pub(super) fn pairs(query: Option<&str>) -> Vec<(String, String)> {
     form_urlencoded::parse(query.unwrap_or_default().as_bytes()).into_owned().collect()
 }
 
-/// `%2F` is a slash, and a plus a space.
+/// Percent-decodes `text`, treating `+` as a space.
 pub(super) fn decoded(text: &str) -> String {
     percent_encoding::percent_decode_str(&text.replace('+', " ")).decode_utf8_lossy().into_owned()
 }

@@ -42,11 +42,11 @@ struct Refusal {
     consumer: Option<String>,
     model: String,
     route: Option<String>,
-    /// The number of similar requests that this record stands for.
+    /// The number of similar requests that this record represents.
     count: u64,
 }
 
-/// Answers `/v1/refusals`.
+/// Handles `/v1/refusals`.
 pub(super) async fn list(Call { admin, uri, .. }: Call) -> JsonResult<RefusalList> {
     let [refused, truncated] = searches(consumer(uri.query()).map_err(ApiError::bad_request)?.as_deref());
     let history = &admin.gateway.history;
@@ -77,7 +77,7 @@ pub(crate) fn for_older_peer(incidents: &Incidents, consumer: Option<&str>) -> V
     serde_json::to_vec(&refusals).expect("refusals are plain data")
 }
 
-/// Two searches, because the filters of one must all match.
+/// Returns two searches, because the filters within a search are combined with AND.
 fn searches(consumer: Option<&str>) -> [Search; 2] {
     [("kind", "refused"), ("reason", "landed")].map(|filter| {
         let filters = std::iter::once(filter).chain(consumer.map(|name| ("consumer", name)));
@@ -89,7 +89,7 @@ fn searches(consumer: Option<&str>) -> [Search; 2] {
 fn consumer(query: Option<&str>) -> Result<Option<String>, String> {
     pairs(query).into_iter().try_fold(None, |_, (name, value)| match name.as_str() {
         "consumer" => pattern(&name, &value).map(Some),
-        _ => Err(format!("expected consumer, `{name}` came")),
+        _ => Err(format!("expected consumer, got `{name}`")),
     })
 }
 

@@ -1,4 +1,4 @@
-//! Regions: how far each is, what it holds, whether it could go on alone; and going on when the majority is lost.
+//! Region status (latency, leases, partition tolerance) and recovery from quorum loss.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -78,7 +78,7 @@ pub(super) struct Released {
     released: Vec<BudgetAmount>,
 }
 
-/// Answers `/v1/regions`.
+/// Handles `/v1/regions`.
 pub(super) async fn list(Call { admin, .. }: Call) -> Json<Vec<RegionStatus>> {
     let node = &admin.gateway.member.node;
     let (metrics, seen) = (node.metrics(), node.gossip().peers().borrow().clone());
@@ -110,7 +110,7 @@ pub(super) async fn list(Call { admin, .. }: Call) -> Json<Vec<RegionStatus>> {
                 node,
                 groups.iter().filter(|group| group.region == *name && group.phase == Phase::Lost),
             ),
-            // Without a majority of its own, for as long as its mandate or its nodes' leases are valid.
+            // Without its own quorum, a region can serve until its mandate or its nodes' leases expire.
             alone_s: (2 * voting <= voters.len())
                 .then(|| mandate_ms.unwrap_or(Settings::default().validity_ms) / 1_000),
             may_be_lost: 2 * voting < voters.len(),
@@ -126,7 +126,7 @@ pub(super) async fn recover(Call { admin, uri, .. }: Call) -> JsonResult<Recover
     task.await.map_err(|error| ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))?
 }
 
-/// Tells what going on without the majority costs, and does it with `?confirm=true`.
+/// Previews the cost of recovering from quorum loss. Performs the recovery with `?confirm=true`.
 pub(super) async fn recover_node(node: &Node, query: Option<&str>) -> JsonResult<Recovery> {
     let lost = node.lost_members().await.map_err(ApiError::conflict)?;
     let is_confirmed = query == Some("confirm=true");
@@ -154,7 +154,7 @@ pub(super) async fn recover_node(node: &Node, query: Option<&str>) -> JsonResult
     Ok(Json(told))
 }
 
-/// Frees the advances of a region's lost groups.
+/// Releases the advances of a region's lost groups.
 pub(super) async fn release(Call { admin, uri, .. }: Call) -> JsonResult<Released> {
     let member = &admin.gateway.member;
     let region = super::question::pairs(uri.query()).into_iter().find(|(name, _)| name == "region");
@@ -163,8 +163,8 @@ pub(super) async fn release(Call { admin, uri, .. }: Call) -> JsonResult<Release
     lost.retain(|group| group.region == region && group.phase == Phase::Lost);
     if lost.is_empty() {
         let why = format!(
-            "nothing is withheld for a region `{region}`: its quota counts as lost once it has been silent for half a minute, and \
-             most nodes that kept it are forgotten (tollgate node forget)"
+            "nothing is withheld for region `{region}`: its regional group counts as lost only after 30 s without contact and after \
+             a majority of the group's nodes are removed (tollgate node forget)"
         );
         return Err(ApiError::conflict(why));
     }
@@ -177,7 +177,7 @@ pub(super) async fn release(Call { admin, uri, .. }: Call) -> JsonResult<Release
     Ok(Json(Released { released: freed }))
 }
 
-/// What is shown of a group.
+/// A summary of a regional group.
 struct Summary {
     id: SessionId,
     region: String,
@@ -200,7 +200,7 @@ impl Summary {
     }
 }
 
-/// The oldest first.
+/// Returns the regional groups, oldest first.
 fn groups(node: &Node) -> Vec<Summary> {
     node.replica().look(|state| {
         let all = state.quota().groups().iter().map(|(id, group)| Summary {
@@ -222,7 +222,8 @@ fn advances<'a>(node: &Node, groups: impl Iterator<Item = &'a Summary>) -> Vec<B
     named(node, sums)
 }
 
-/// What these nodes and groups hold of each budget. One session at a time, so that entries are applied in between.
+/// Sums the leases of these nodes and groups per budget. Reads one session at a time, so that log entries can be
+/// applied in between.
 fn held<'a>(
     node: &Node,
     nodes: &BTreeSet<u64>,

@@ -1,4 +1,4 @@
-//! Resources over the admin API: what is in the store, with what is wrong with each, and changes to it, all or none.
+//! Lists resources with their problems, and applies changes atomically.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,17 +23,17 @@ use crate::config::entry::{Held, key_of, name_of};
 use crate::config::revision::Known;
 use crate::config::store::Unwritten;
 
-/// Where all this is.
+/// The base path of the resource endpoints.
 pub(crate) const PATH: &str = "/v1/resources";
-/// What `tollgate apply` sends: resources with the variables that were put in, and where they stood.
+/// The media type that `tollgate apply` sends: resources with their substituted variables and source locations.
 pub(crate) const WRITTEN: &str = "application/vnd.tollgate.written+json";
-/// The longest request.
+/// The maximum size of a request body.
 const MOST_BYTES: usize = 64 << 20;
-/// One change has this long.
+/// The timeout for each step of a change.
 const WITHIN: Duration = Duration::from_secs(10);
-/// Others write, too: so many times it is looked at anew.
+/// The maximum number of attempts when concurrent writes conflict.
 const MOST_CONFLICTS: usize = 5;
-/// Between two looks whether a change is in force here.
+/// The interval between checks that a change is active on this node.
 const LOOK: Duration = Duration::from_millis(5);
 
 pub(super) const LIST_PARAMETERS: [Parameter; 1] =
@@ -59,7 +59,7 @@ pub(super) struct ResourceStatus {
     source: String,
     at: Location,
     revision: u64,
-    /// `good`, `rejected`, or `rejected: the last good version serves`.
+    /// `good`, `rejected`, or `rejected: the last valid version serves`.
     status: &'static str,
     problems: Vec<ConfigProblem>,
     /// The resource as it was written, without secrets.
@@ -105,14 +105,14 @@ pub(super) async fn delete_one(Call { admin, operator, uri, path, .. }: Call) ->
     change(&admin, &Wish::Delete(vec![key]), options, &operator).await
 }
 
-/// What somebody wants.
+/// A requested change to the stored resources.
 pub(super) enum Wish {
     Apply(Body),
     Keys(KeyWish),
     Delete(Vec<ResourceKey>),
 }
 
-/// Resources as they were sent.
+/// The resources in a request body.
 pub(super) enum Body {
     Text { name: String, text: String },
     Written(Vec<Written>),
@@ -138,7 +138,7 @@ fn options(query: Option<&str>) -> Result<ChangeOptions, ApiError> {
             ("dry-run" | "take-over", "false") | ("file", _) => {}
             _ => {
                 let what = "expected dry-run=true, take-over=true or file=NAME";
-                return Err(ApiError::bad_request(format!("{what}, `{name}={value}` came")));
+                return Err(ApiError::bad_request(format!("{what}, got `{name}={value}`")));
             }
         }
     }
@@ -147,16 +147,16 @@ fn options(query: Option<&str>) -> Result<ChangeOptions, ApiError> {
 
 async fn read(body: RequestBody, query: Option<&str>) -> Result<Body, ApiError> {
     let kind = body.media_type.clone();
-    // A page in a browser on this machine can send anything without asking, but none of these types.
+    // Prevents CSRF: browsers cannot send these content types cross-origin without a preflight.
     if !manifests().iter().any(|content| content.media_type == kind) {
-        let why = format!("expected the content type application/yaml or application/json, `{kind}` came");
+        let why = format!("expected the content type application/yaml or application/json, got `{kind}`");
         return Err(ApiError::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, why));
     }
     let file = pairs(query).into_iter().find(|(name, _)| name == "file");
     let name = file.map_or_else(|| "api".to_owned(), |(_, file)| file);
     let bytes =
         body.bytes(MOST_BYTES).await.map_err(|why| ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, why))?;
-    let malformed = |why: &dyn std::fmt::Display| ApiError::bad_request(format!("the body: {why}"));
+    let malformed = |why: &dyn std::fmt::Display| ApiError::bad_request(format!("invalid request body: {why}"));
     if kind == WRITTEN {
         return serde_json::from_slice(&bytes).map(Body::Written).map_err(|error| malformed(&error));
     }
@@ -177,14 +177,14 @@ impl Body {
             }
         }
         if loaded.is_empty() && problems.is_empty() {
-            let why = "expected at least one resource, none came".to_owned();
+            let why = "expected at least one resource, got none".to_owned();
             return Err(ApiError::bad_request(why));
         }
         Ok(Asked { loaded, problems, at_s: clock::unix_ms() / 1_000, reach: Reach::Own })
     }
 }
 
-/// Looks, decides, writes; and again where somebody else was faster.
+/// Validates and stores a change, retrying if a concurrent write conflicts.
 pub(super) async fn change(
     admin: &Admin,
     wish: &Wish,
@@ -219,15 +219,15 @@ pub(super) async fn change(
             Err(Unwritten::Conflict(why)) => conflict = why,
             Err(Unwritten::Refused(why)) => return Err(ApiError::unprocessable(why)),
             Err(Unwritten::Unreachable(why)) => {
-                let message = format!("it is not certain that anything was changed; do it again: {why}");
+                let message = format!("the change may not have been stored; retry it: {why}");
                 return Err(ApiError::unavailable(message));
             }
         }
     }
-    Err(ApiError::conflict(format!("nothing was changed, others were faster: {conflict}")))
+    Err(ApiError::conflict(format!("nothing was changed because of concurrent writes: {conflict}")))
 }
 
-/// Who is answered finds it served, on this node at once.
+/// Waits until `revision` is active on this node, so that the client's next request sees the change.
 async fn in_force(admin: &Admin, revision: u64) {
     let deadline = Instant::now() + WITHIN;
     while admin.gateway.config.latest().standing.revision < revision && Instant::now() < deadline {
@@ -244,7 +244,7 @@ fn done(revision: u64, edits: &Edits, options: ChangeOptions) -> Json<ChangeResu
 
 fn rejected(problems: &[Problem]) -> ApiError {
     let lines: Vec<String> = problems.iter().map(|one| format!("\n{one}")).collect();
-    ApiError::unprocessable(format!("nothing was changed, since:{}", lines.concat())).with_problems(problems)
+    ApiError::unprocessable(format!("nothing was changed because of these problems:{}", lines.concat())).with_problems(problems)
 }
 
 pub(super) async fn list(Call { admin, uri, .. }: Call) -> JsonResult<ResourceList> {
@@ -252,7 +252,7 @@ pub(super) async fn list(Call { admin, uri, .. }: Call) -> JsonResult<ResourceLi
     for (name, value) in pairs(uri.query()) {
         match name.as_str() {
             "kind" => kind = Some(value),
-            _ => return Err(ApiError::bad_request(format!("expected kind, `{name}` came"))),
+            _ => return Err(ApiError::bad_request(format!("expected kind, got `{name}`"))),
         }
     }
     let active = admin.gateway.config.latest();
@@ -268,7 +268,7 @@ pub(super) async fn one(Call { admin, path, .. }: Call) -> JsonResult<ResourceSt
     Ok(Json(shown(&active, &key, &held)))
 }
 
-/// `kind/namespace/name`, or `kind/name` where it has no namespace.
+/// Finds a resource by `kind/namespace/name`, or by `kind/name` if it has no namespace.
 fn find(active: &Active, named: &[String]) -> Result<(ResourceKey, Arc<Held>), ApiError> {
     let (kind, name) = (&named[0], &named[named.len() - 1]);
     let namespace = if let [_, namespace, _] = named { namespace } else { "" };
@@ -279,21 +279,21 @@ fn find(active: &Active, named: &[String]) -> Result<(ResourceKey, Arc<Held>), A
     found.ok_or_else(|| ApiError::not_found(format!("there is no {kind} {namespace}/{name}")))
 }
 
-/// As people type it: `budgets` is `Budget`.
+/// Matches a kind case-insensitively, in singular or plural: `budgets` matches `Budget`.
 pub(crate) fn is_kind(asked: &str, kind: &str) -> bool {
     let (asked, kind) = (asked.to_ascii_lowercase(), kind.to_ascii_lowercase());
     let plural = kind.strip_suffix('y').map_or_else(|| format!("{kind}s"), |stem| format!("{stem}ies"));
     asked == kind || asked == plural
 }
 
-/// Nothing secret is in it.
+/// Returns a resource's status, without secrets.
 fn shown(active: &Active, key: &ResourceKey, held: &Held) -> ResourceStatus {
     let name = name_of(key);
     let problems: Vec<&Problem> = active.problems.iter().filter(|one| one.resource == name).collect();
     let is_rejected = problems.iter().any(|one| one.severity == Severity::Rejected);
     let status = match (is_rejected, held.entry.good.is_some()) {
         (false, _) => "good",
-        (true, true) => "rejected: the last good version serves",
+        (true, true) => "rejected: the last valid version serves",
         (true, false) => "rejected",
     };
     let written = &held.entry.written;

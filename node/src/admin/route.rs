@@ -30,7 +30,7 @@ pub(super) struct Route {
     pub(super) handler: Box<dyn Fn(Call) -> BoxFuture<'static, Response> + Send + Sync>,
 }
 
-/// Who may call a route, and where its handler runs.
+/// A route's authentication requirement, and where its handler runs.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
     /// Needs no token. Runs at once on the admin thread, so it must not block.
@@ -131,6 +131,6 @@ impl RequestBody {
 
     pub(super) async fn json<T: DeserializeOwned>(self) -> Result<T, ApiError> {
         let bytes = self.bytes(MAX_JSON_BYTES).await.map_err(ApiError::bad_request)?;
-        serde_json::from_slice(&bytes).map_err(|error| ApiError::bad_request(format!("the body: {error}")))
+        serde_json::from_slice(&bytes).map_err(|error| ApiError::bad_request(format!("invalid request body: {error}")))
     }
 }

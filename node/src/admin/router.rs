@@ -108,7 +108,7 @@ fn call(admin: Arc<Admin>, path: PathParameters, request: Request) -> Result<Cal
     })
 }
 
-/// As released, the status depends on the method and not on whether the path exists.
+/// For backward compatibility, the status depends on the method and not on whether the path exists.
 async fn unmatched(State(admin): State<Arc<Admin>>, request: Request) -> Response {
     let (method, path) = (request.method(), request.uri().path());
     let is_lookup = matches!(*method, Method::GET | Method::HEAD)

@@ -1,4 +1,4 @@
-//! Secrets of the cluster that are replaced while it runs: the join token, and the key of gossip.
+//! Online rotation of the join token and the gossip key.
 
 use std::time::{Duration, SystemTime};
 
@@ -16,7 +16,7 @@ use super::reply::{ApiError, Json, JsonResult};
 use super::route::{Call, Parameter, Values};
 use crate::member::Member;
 
-/// Every node that is there knows of a step by then; the others hear of it from the log when they come back.
+/// How long to wait for reachable nodes to apply a rotation step. Other nodes read it from the log when they return.
 const HEARD: Duration = Duration::from_secs(5);
 const HOUR: Duration = Duration::from_hours(1);
 
@@ -38,18 +38,18 @@ pub(super) struct GossipKeyRotated {
     away: Vec<u64>,
 }
 
-/// Another join token: the one before lets nobody in any more.
+/// Rotates the join token. The previous token becomes invalid.
 pub(super) async fn join_token(Call { admin, uri, .. }: Call) -> JsonResult<NewJoinToken> {
     let member = &admin.gateway.member;
     let hours = question::valid_hours(uri.query()).map_err(ApiError::bad_request)?;
     let expires = hours.and_then(|hours| SystemTime::now().checked_add(HOUR.checked_mul(hours)?));
     if hours.is_some() && expires.is_none() {
-        return Err(ApiError::bad_request("valid_hours: expected a number of hours that a clock can hold"));
+        return Err(ApiError::bad_request("valid_hours: value is too large"));
     }
     let token = member.node.home().new_token(expires);
     change(member, Setting::JoinToken(Some(token.hash().0))).await.map_err(ApiError::unavailable)?;
     if let Err(why) = member.node.home().keep_token(&token) {
-        tracing::warn!(%why, "the new join token is not in this node's folder");
+        tracing::warn!(%why, "cannot save the new join token in the data directory");
     }
     if let Some(secret) = &admin.join_secret {
         member.runtime().spawn(secret.clone().replace(token.clone()));
@@ -57,8 +57,8 @@ pub(super) async fn join_token(Call { admin, uri, .. }: Call) -> JsonResult<NewJ
     Ok(Json(NewJoinToken { join_token: token.to_string() }))
 }
 
-/// Another key of gossip. First all nodes take both, then they send with the new one, then the one before is nothing any more:
-/// at each step, every node understands every other.
+/// Rotates the gossip key in three steps: accept both keys, send with the new key, then drop the old key. All nodes can
+/// communicate at every step.
 pub(super) async fn gossip_key(Call { admin, .. }: Call) -> JsonResult<GossipKeyRotated> {
     let member = &admin.gateway.member;
     let (before, new) = {
@@ -78,7 +78,7 @@ pub(super) async fn gossip_key(Call { admin, .. }: Call) -> JsonResult<GossipKey
     Ok(Json(GossipKeyRotated { replaced: "gossip-key", away }))
 }
 
-/// Waits until all nodes that are there have applied an entry. Those of the cluster that have not.
+/// Waits until all reachable nodes have applied `entry`. Returns the members that have not applied it.
 async fn heard(member: &Member, entry: u64) -> Vec<u64> {
     let deadline = Instant::now() + HEARD;
     let peers = member.node.gossip().peers();
@@ -90,7 +90,7 @@ async fn heard(member: &Member, entry: u64) -> Vec<u64> {
     ids.into_iter().filter(|id| *id != member.node.id() && !heard(id)).collect()
 }
 
-/// The entry of a change, once it is made.
+/// Commits a cluster setting and returns its log index.
 async fn change(member: &Member, setting: Setting) -> Result<u64, String> {
     caught_up(member).await?;
     let expects = member.node.replica().look(|state| state.cluster().map(|cluster| cluster.revision));
@@ -106,6 +106,6 @@ async fn change(member: &Member, setting: Setting) -> Result<u64, String> {
         | Applied::Registered { .. }
         | Applied::Arrived
         | Applied::Forgotten
-        | Applied::ResourcesEdited { .. } => Err("the cluster's answer is to something else".to_owned()),
+        | Applied::ResourcesEdited { .. } => Err("unexpected response from the cluster".to_owned()),
     }
 }

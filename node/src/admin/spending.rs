@@ -1,4 +1,4 @@
-//! What the admin API tells of money and tokens: who spent what. Any node answers.
+//! Usage and cost reports from the ledger. Any node can respond.
 
 mod asked;
 mod lines;
@@ -18,7 +18,7 @@ use super::nodes::caught_up;
 use super::reply::{ApiError, Content, JSON, Reply, response};
 use super::route::Call;
 
-/// No answer is longer.
+/// The maximum size of a response body.
 const MOST_BYTES: usize = 250 << 20;
 const CSV: &str = "text/csv; charset=utf-8";
 
@@ -64,7 +64,7 @@ impl Reply for LedgerReply {
     }
 }
 
-/// Answers `/v1/ledger`.
+/// Handles `/v1/ledger`.
 pub(super) async fn ledger(Call { admin, uri, .. }: Call) -> Result<LedgerReply, ApiError> {
     let asked = asked::read(uri.query()).map_err(ApiError::bad_request)?;
     let (history, query) = (&admin.gateway.history, &asked.query);
@@ -72,10 +72,10 @@ pub(super) async fn ledger(Call { admin, uri, .. }: Call) -> Result<LedgerReply,
         let at = history.cluster.look(|state| state.quota().now());
         Freshness::Replica { replica_at_ms: at.0, lag_ms: clock::stamp().since(at) }
     } else {
-        let hint = "ask for freshness=replica to see what this node has";
+        let hint = "use freshness=replica to read this node's copy";
         caught_up(&admin.gateway.member)
             .await
-            .map_err(|why| ApiError::unavailable(format!("no current answer: {why}; {hint}")))?;
+            .map_err(|why| ApiError::unavailable(format!("cannot read the latest state: {why}; {hint}")))?;
         Freshness::Current("current")
     };
     let found = query.run(&history.archiver).map_err(|why| match why {
@@ -101,33 +101,34 @@ pub(super) async fn ledger(Call { admin, uri, .. }: Call) -> Result<LedgerReply,
     Ok(LedgerReply { media_type: JSON, text: joined(head, rows.map(|row| row.to_string()), ",")? + "]}\n" })
 }
 
-/// Line by line, since a tree of all of them would take many times their size.
+/// Appends rows one at a time, because a JSON tree of all rows would use many times more memory.
 fn joined(mut text: String, lines: impl Iterator<Item = String>, between: &str) -> Result<String, ApiError> {
     for (at, line) in lines.enumerate() {
         text.extend([if at == 0 { "" } else { between }, "\n", &line]);
         if text.len() > MOST_BYTES {
             return Err(ApiError::bad_request(
-                "the answer is over 250 MiB: ask for CSV, the top lines, or a shorter time".to_owned(),
+                "the response exceeds 250 MiB: use CSV, `top` or a shorter time range".to_owned(),
             ));
         }
     }
     Ok(text + "\n")
 }
 
-/// What a reader has to know to read the figures right.
+/// Returns the caveats that apply to a report.
 fn notes(query: &Query, found: &Found) -> Vec<String> {
     let is_shifted =
         found.lines.first().is_some_and(|line| time::local(line.last_hour, &query.zone).minute() != 0);
     let notes = [
-        (found.missing > 0, &*format!("{} volumes are left out, since this node lacks them", found.missing)),
-        (found.is_coarse, "some old rows are sums of whole days or months of UTC, and count in full"),
-        (is_shifted, "rows are hours of UTC: the one around this zone's midnight counts for the day before"),
-        (query.hours.1 <= query.hours.0, "no hour lies between since and until: until is not counted itself"),
+        (found.missing > 0, &*format!("{} volumes are excluded because this node lacks them", found.missing)),
+        (found.is_coarse, "some old rows are totals of UTC days or months and are counted in full"),
+        (is_shifted, "rows are UTC hours: the hour spanning local midnight counts as the previous day"),
+        (query.hours.1 <= query.hours.0, "the time range is empty: until is exclusive"),
     ];
     notes.into_iter().filter(|(is_so, _)| *is_so).map(|(_, note)| note.to_owned()).collect()
 }
 
-/// Says so if neither the configuration nor any row of any time has what a filter asks for: that is no "spent nothing".
+/// Returns a message if a filter matches nothing in the configuration or the entire ledger. This distinguishes a typo
+/// from zero spending.
 pub(super) fn unmatched(admin: &Admin, filter: &Filter) -> Option<String> {
     let known = configured(&admin.gateway.config.latest().snapshot, filter.field.column());
     if known.iter().any(|name| filter.takes(name)) {

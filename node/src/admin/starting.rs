@@ -1,5 +1,5 @@
-//! What a node answers while its start waits, for room on its disk or for a majority: that it is alive, and why it does not serve.
-//! An operator can recover the cluster from here.
+//! Serves both ports while startup waits for disk space or a quorum. Reports liveness and the reason for the delay, and
+//! lets an operator recover the cluster.
 
 use std::convert::Infallible;
 use std::pin::pin;
@@ -21,20 +21,20 @@ use tollgate_cluster::run::Node;
 use super::reply::{ApiError, Reply as _};
 use super::{ACCEPT_PAUSE, authenticate, regions};
 
-/// Who comes during a usual start waits for it.
+/// The duration of a normal startup. Until it elapses, connections wait in the accept queue.
 const USUAL: Duration = Duration::from_secs(5);
-/// For a request's head, and again for its body.
+/// Applies separately to the request headers and the body.
 const READING: Duration = Duration::from_secs(1);
 const MOST_CONNECTIONS: usize = 256;
 
-/// The node's addresses, before anybody else serves them.
+/// The node's listeners, before the regular servers take them over.
 pub(crate) struct Starting {
     pub(crate) admin: std::net::TcpListener,
     pub(crate) clients: std::net::TcpListener,
     pub(crate) token: Option<String>,
 }
 
-/// What a start waits for.
+/// The condition that startup is waiting for.
 #[derive(Clone, Copy)]
 pub(crate) enum Awaited<'a> {
     Room,
@@ -49,7 +49,7 @@ enum Port {
 }
 
 impl Starting {
-    /// Answers until `step` is done.
+    /// Serves requests until `step` completes.
     pub(crate) async fn during<T>(&self, awaited: Awaited<'_>, step: impl Future<Output = T>) -> T {
         let mut step = pin!(step);
         if let Ok(done) = timeout(USUAL, &mut step).await {
@@ -97,7 +97,7 @@ impl Starting {
             }
             _ => {}
         }
-        // A connection that is closed with bytes unread is reset, and the answer is lost.
+        // Closing a connection with unread data resets it, and the client loses the response.
         let read = async { while let Some(Ok(_)) = request.body_mut().frame().await {} };
         let _too_slow = timeout(READING, read).await;
         let mut answer = ApiError::unavailable(awaited.why()).into_response();
@@ -110,8 +110,8 @@ impl Awaited<'_> {
     fn why(self) -> String {
         let why = match self {
             Self::Room => "its disk is full".to_owned(),
-            Self::Cluster => "it reads its data, or waits to be let in".to_owned(),
-            Self::Leader(node) => node.cut_off().unwrap_or_else(|| "no leader has answered".to_owned()),
+            Self::Cluster => "loading data or waiting to join the cluster".to_owned(),
+            Self::Leader(node) => node.cut_off().unwrap_or_else(|| "no leader has responded".to_owned()),
         };
         format!("this node is starting: {why}")
     }

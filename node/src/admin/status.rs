@@ -78,7 +78,7 @@ impl Reply for Metrics {
     }
 }
 
-/// Serving and able to admit.
+/// The readiness probe. Succeeds if the node is serving and can admit requests.
 pub(super) async fn ready(Call { admin, .. }: Call) -> Result<String, ApiError> {
     let config = admin.gateway.config.latest();
     let slots = &admin.gateway.slots;
@@ -87,14 +87,14 @@ pub(super) async fn ready(Call { admin, .. }: Call) -> Result<String, ApiError> 
     } else if config.revision == 0 {
         "no configuration yet"
     } else if slots.held() >= slots.limit() {
-        "at the limit of running requests"
+        "at the limit of concurrent requests"
     } else if let Some(failure) = admin.gateway.member.failure() {
         return Err(ApiError::unavailable(failure));
     } else {
         return match admin.gateway.member.cut_off() {
-            // Others are paid from what this node holds, or not at all.
+            // Without a leader, strict budgets have only this node's remaining leases.
             Some(why) if has_strict_budgets(&config) && !admin.gateway.member.wallet.is_regional() => {
-                Err(ApiError::unavailable(format!("strict budgets can't be paid: {why}")))
+                Err(ApiError::unavailable(format!("cannot renew leases for strict budgets: {why}")))
             }
             Some(why) => Ok(format!("ready\n{why}\n{}", remarks(&config))),
             None => Ok(format!("ready\n{}", remarks(&config))),
@@ -107,15 +107,16 @@ fn has_strict_budgets(config: &Active) -> bool {
     config.snapshot.quota.budgets.all().iter().any(|kept| kept.budget.enforcement == Enforcement::Strict)
 }
 
-/// The process is up, and not in a state that a new start would end.
+/// The liveness probe. Fails only if the node needs a restart.
 pub(super) async fn healthy(Call { admin, .. }: Call) -> Result<String, ApiError> {
     match admin.gateway.member.ended() {
-        Some(failure) => Err(ApiError::unavailable(format!("this node has to be started anew: {failure}"))),
+        Some(failure) => Err(ApiError::unavailable(format!("this node must be restarted: {failure}"))),
         None => Ok("ok\n".to_owned()),
     }
 }
 
-/// What somebody should look at, though the node serves. Anybody may ask, so there are numbers and kinds, and no names.
+/// Returns warnings that do not affect readiness. The probe is unauthenticated, so they contain counts and kinds but no
+/// names.
 fn remarks(config: &Active) -> String {
     let rejected = config.problems.iter().filter(|problem| problem.severity == Severity::Rejected);
     let mut kinds: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
@@ -128,10 +129,10 @@ fn remarks(config: &Active) -> String {
     let mut remarks: String = rejected.collect();
     let ending = endings::soon(&config.snapshot).len();
     if ending > 0 {
-        let _strings_take_all = writeln!(remarks, "keys and certificates: {ending} end soon or have ended");
+        let _strings_take_all = writeln!(remarks, "keys and certificates: {ending} expired or expiring soon");
     }
     if !remarks.is_empty() {
-        remarks.push_str("GET /v1/status names them\n");
+        remarks.push_str("GET /v1/status lists them\n");
     }
     remarks
 }

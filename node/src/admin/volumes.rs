@@ -1,4 +1,4 @@
-//! The ledger's volumes: which there are, and closing one before its time.
+//! Lists the ledger's volumes, and closes the current one on demand.
 
 use std::sync::atomic::Ordering;
 

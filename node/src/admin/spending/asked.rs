@@ -1,4 +1,4 @@
-//! What `/v1/ledger` is asked.
+//! Parses the query parameters of `/v1/ledger`.
 
 use jiff::Zoned;
 use tollgate_ledger::query::{Field, Filter, Period, Query, time};
@@ -8,14 +8,14 @@ use crate::admin::question::{self, pairs};
 use crate::admin::route::{Parameter, Values};
 
 const USUAL_GROUPS: &str = "consumer,model,backend,day";
-/// Filters, and fields to group by.
+/// The maximum number of filters and group-by fields combined.
 const MOST_FIELDS: usize = 32;
 
 #[derive(Debug, Default)]
 pub(super) struct Asked {
     pub(super) query: Query,
     pub(super) is_csv: bool,
-    /// What this node has, at once, instead of all that any node was told before.
+    /// Whether to read the local replica immediately, without catching up with the leader.
     pub(super) is_of_replica: bool,
 }
 
@@ -51,7 +51,7 @@ pub(super) fn read(query: Option<&str>) -> Result<Asked, String> {
         let either = |no: &str, yes: &str| {
             (value == no || value == yes)
                 .then_some(value == yes)
-                .ok_or_else(|| format!("{name}: expected {no} or {yes}, `{value}` came"))
+                .ok_or_else(|| format!("{name}: expected {no} or {yes}, got `{value}`"))
         };
         match name.as_str() {
             "since" => query.hours.0 = hour(name, value, &now)?,
@@ -77,7 +77,7 @@ pub(super) fn read(query: Option<&str>) -> Result<Asked, String> {
 
 fn field(name: &str, others: &str) -> Result<Field, String> {
     Field::named(name).ok_or_else(|| {
-        format!("expected {}, tag:NAME, {others}, `{name}` came", Column::ALL.map(Column::name).join(", "))
+        format!("expected {}, tag:NAME, {others}, got `{name}`", Column::ALL.map(Column::name).join(", "))
     })
 }
 
@@ -91,7 +91,7 @@ fn group(query: &mut Query, names: &str) -> Result<(), String> {
             _ => fields.push(field(name, "hour, day or month").map_err(|why| format!("group_by: {why}"))?),
         }
     }
-    // Names of keys differ only within a consumer.
+    // Key names are unique only within a consumer.
     if fields.contains(&Field::Column(Column::Key)) {
         fields.push(Field::Column(Column::Consumer));
     }
@@ -102,14 +102,14 @@ fn group(query: &mut Query, names: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// Minutes would be a finer answer than there is. A time such as `2h` ago begins with the hour that it lies in.
+/// Parses a time into a ledger hour, the finest resolution. A relative time such as `2h` is rounded down.
 fn hour(name: &str, value: &str, now: &Zoned) -> Result<u32, String> {
     let at = time::moment(value, now).map_err(|why| format!("{name}: {why}"))?;
     let is_full = |offset_s: i32| (at.as_second() + i64::from(offset_s)) % 3_600 == 0;
     if is_full(0) || is_full(now.time_zone().to_offset(at).seconds()) {
         Ok(time::hour_from(at))
     } else if value.contains(':') {
-        Err(format!("{name}: expected a full hour, since the ledger counts by hours; `{value}` came"))
+        Err(format!("{name}: expected a full hour, because the ledger has hourly rows; got `{value}`"))
     } else {
         Ok(time::hour_from(at).saturating_sub(1))
     }

@@ -1,4 +1,4 @@
-//! Lines of the ledger as JSON and as CSV.
+//! Formats ledger rows as JSON and CSV.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -13,7 +13,7 @@ use tollgate_ratelimit::money::format_usd;
 
 use crate::admin::schemas;
 
-/// Every CSV begins with these, so that they keep their places. Further fields follow where they are grouped by.
+/// The leading CSV columns, whose positions are stable. Other group-by fields follow them.
 const CSV: [&str; 19] = [
     "organization",
     "team",
@@ -116,8 +116,8 @@ fn dollars(nano_usd: u64) -> String {
     format_usd(nano_usd).trim_end_matches(" USD").to_owned()
 }
 
-/// A field that would be taken for several is put in quotes (RFC 4180). One that a spreadsheet would take for a formula begins with an
-/// apostrophe, which says there that it is text.
+/// Quotes a field that contains a separator (RFC 4180). Prefixes an apostrophe to text that a spreadsheet would
+/// evaluate as a formula.
 fn quoted(text: &str) -> String {
     let text = &*if text.starts_with(['=', '+', '-', '@', '\t', '\r']) {
         Cow::Owned(format!("'{text}"))
