@@ -1,7 +1,7 @@
-//! Makes a data folder with a long ledger, for `tollgate run --data FOLDER`: `fill FOLDER DAYS USERS`.
+//! Creates a data folder with a large ledger for `tollgate run --data FOLDER`. Usage: `fill FOLDER DAYS USERS`.
 //!
-//! Each user has one row a day. The last day is booked in batches through Raft, and closed by the archiver. The days before are
-//! written as volumes at once, which is faster, and named in the state by the same steps.
+//! Each user has one row per day. The last day is recorded in batches through Raft and closed by the archiver. For
+//! speed, earlier days are written directly as volumes and registered in the replicated state with the same steps.
 
 use std::error::Error;
 use std::path::Path;
@@ -24,7 +24,7 @@ use tollgate_ratelimit::{Row, RowKey, Usage};
 
 type Done<T = ()> = Result<T, Box<dyn Error>>;
 
-/// With nano-dollars an input token.
+/// Model names and their prices in nano-dollars per input token.
 const MODELS: [(&str, u64); 4] =
     [("gpt-5", 1_250), ("gpt-5-mini", 250), ("claude-sonnet-4-5", 3_000), ("gemini-2.5-flash", 300)];
 const TEAMS: u64 = 50;
@@ -63,7 +63,7 @@ fn main() -> Done {
     let archiver = Archiver::start(Setup { cluster: cluster.clone(), folder, is_lazy: false, consumers })?;
     book(&cluster, today - 1, users)?;
     archiver.close()?;
-    println!("the last day booked and closed after {:.0?}", begun.elapsed());
+    println!("last day recorded and closed after {:.0?}", begun.elapsed());
     runtime.block_on(async {
         cluster.node().raft().trigger().snapshot().await?;
         while cluster.node().metrics().snapshot.is_none() {
@@ -78,8 +78,8 @@ fn book(cluster: &Cluster, day: u32, users: u32) -> Done {
     let write = |command| cluster.write(Proposal::Quota { at: stamp(), commands: vec![command] });
     let incarnation = cluster.node().home().incarnation();
     let opened = write(Command::OpenSession { node: NodeId(cluster.node().id()), incarnation })?;
-    let Applied::Quota(outcomes) = opened else { return Err("no session".into()) };
-    let [Outcome::SessionOpened { session, .. }] = outcomes[..] else { return Err("no session".into()) };
+    let Applied::Quota(outcomes) = opened else { return Err("cannot open a session".into()) };
+    let [Outcome::SessionOpened { session, .. }] = outcomes[..] else { return Err("cannot open a session".into()) };
     for (sequence, first) in (1..).zip((0..users).step_by(BATCH_ROWS)) {
         let rows = (first..users).take(BATCH_ROWS).map(|at| row(day, at, users)).collect();
         write(Command::Batches(vec![Batch { session, sequence, items: Vec::new(), rows }]))?;
@@ -88,7 +88,7 @@ fn book(cluster: &Cluster, day: u32, users: u32) -> Done {
     Ok(())
 }
 
-/// Users come in another order each day, spread over its hours.
+/// Generates row `index` of a day. Users appear in a different order each day, spread over its hours.
 fn row(day: u32, at: u32, users: u32) -> (RowKey, Row) {
     let id = (u64::from(at) + u64::from(day) * 7_919) * 2_654_435_761 % u64::from(users);
     let dice: u64 = rand::random();

@@ -1,4 +1,4 @@
-//! The cluster as this crate's threads use it: calls that block, and the questions that nodes ask each other.
+//! Blocking access to the cluster for this crate's threads, and the ledger's requests between nodes.
 
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
@@ -14,45 +14,45 @@ use tollgate_cluster::state::{Applied, Proposal, State};
 
 use crate::incidents::Search;
 
-/// One call has this long.
+/// The timeout of one call.
 const WITHIN: Duration = Duration::from_secs(5);
-/// Tells these questions from others that nodes ask.
+/// Distinguishes ledger requests from other requests between nodes.
 pub const PREFIX: &str = "ledger:";
 
-/// A node, and the runtime where its connections live.
+/// A cluster node and the runtime that drives its connections.
 #[derive(Clone)]
 pub struct Cluster {
-    /// Whatever owns the node.
+    /// The owner of the node.
     pub member: Arc<dyn AsRef<Node> + Send + Sync>,
-    /// Never blocked by anything here.
+    /// The node's runtime. This crate never blocks it.
     pub runtime: Handle,
 }
 
-/// What one node asks another. An older program answers with an error, or with something else.
+/// A ledger request to a peer. An older version responds with an error or an unrelated response.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Question {
-    /// Whether it has this file on disk.
+    /// Asks whether the peer has this volume on disk.
     Has(Digest),
-    /// How many volumes it has, from the first on without a gap.
+    /// Asks how many consecutive volumes the peer has, starting with the first.
     Holds,
-    /// A file's bytes from an offset on. None where it lacks the file.
+    /// Asks for a chunk of a volume, starting at an offset. The response is empty if the peer lacks the file.
     Piece(Digest, u64),
-    /// Its incidents.
+    /// Searches the peer's incidents.
     Incidents(Search),
 }
 
-/// Another node's answer.
+/// A peer's response.
 pub struct Answered<T> {
-    /// Its id.
+    /// The peer's ID.
     pub node: u64,
-    /// Its name.
+    /// The peer's name.
     pub name: String,
-    /// What it said, or why nothing.
+    /// The decoded response, or the error.
     pub answer: Result<T, String>,
 }
 
 impl Question {
-    /// The encoding on the wire.
+    /// Encodes the request for the wire.
     pub fn bytes(&self) -> Bytes {
         format!("{PREFIX}{}", serde_json::json!(self)).into()
     }
@@ -64,23 +64,23 @@ impl Cluster {
         (*self.member).as_ref()
     }
 
-    /// Looks at this node's replica. Nothing is applied meanwhile.
+    /// Reads this node's replica. No Raft entry is applied during the call.
     pub fn look<T>(&self, at: impl FnOnce(&State) -> T) -> T {
         self.node().replica().look(at)
     }
 
-    /// Adds to the history. Nothing is proposed that an older member could not read.
+    /// Appends a record to the history. Fails if an older member could not read it.
     pub fn record(&self, record: Record) -> Result<(), String> {
         if !self.look(State::keeps_history) {
             return Err(
-                "the cluster has data format 1: some node is away, is older, or runs with --keep-format"
+                "the cluster uses data format 1: a node is down, is outdated, or runs with --keep-format"
                     .to_owned(),
             );
         }
         self.write(Proposal::Record(record)).map(drop)
     }
 
-    /// Proposes, and waits until the leader has applied it.
+    /// Submits a proposal and waits until the leader has applied it.
     pub fn write(&self, proposal: Proposal) -> Result<Applied, String> {
         let forward = self.node().forward().clone();
         let written = self.wait(async move { forward.write(proposal, WITHIN).await })?;
@@ -88,17 +88,17 @@ impl Cluster {
         if let Applied::Refused(why) = applied { Err(why.to_string()) } else { Ok(applied) }
     }
 
-    /// Waits until this node has all that was written before.
+    /// Waits until this node has applied all earlier writes.
     pub fn catch_up(&self) -> Result<(), String> {
         let forward = self.node().forward().clone();
         self.wait(async move { forward.catch_up(WITHIN).await })?.map_err(|error| error.to_string())
     }
 
-    /// Asks all other nodes.
+    /// Sends a request to all peers and collects their responses.
     pub fn ask<T: DeserializeOwned>(&self, question: &Question) -> Result<Vec<Answered<T>>, String> {
         let heard = self.wait(self.node().inquiry().clone().ask(question.bytes(), WITHIN))?;
         let read =
-            |bytes: Bytes| serde_json::from_slice(&bytes).map_err(|_| "it runs another version".to_owned());
+            |bytes: Bytes| serde_json::from_slice(&bytes).map_err(|_| "the node runs another version".to_owned());
         let all = heard.into_iter().map(|one| Answered {
             node: one.node,
             name: one.name,
@@ -115,6 +115,6 @@ impl Cluster {
     fn wait<T: Send + 'static>(&self, task: impl Future<Output = T> + Send + 'static) -> Result<T, String> {
         let (done, result) = mpsc::sync_channel(1);
         self.runtime.spawn(async move { drop(done.send(task.await)) });
-        result.recv().map_err(|_| "this node stops".to_owned())
+        result.recv().map_err(|_| "this node is shutting down".to_owned())
     }
 }

@@ -1,5 +1,5 @@
-//! Copies volumes to a folder or an S3-compatible store. A file's name is its digest, so any number of nodes may copy to the
-//! same place, and nothing has to be remembered over a restart.
+//! Copies volumes to a folder or an S3-compatible store. Files are named by digest, so any number of nodes can export
+//! to the same destination, and no state has to survive a restart.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -23,14 +23,14 @@ use crate::{outbound, threads};
 const ROUND: Duration = Duration::from_secs(1);
 const CALL_WITHIN: Duration = Duration::from_mins(2);
 
-/// Where volumes are copied to.
+/// The destination of exported volumes.
 pub struct Export {
     store: Box<dyn ObjectStore>,
     prefix: Path,
 }
 
 impl Export {
-    /// A folder, or `s3://bucket/prefix` with the `AWS_` variables of the environment.
+    /// Opens a folder, or `s3://bucket/prefix` with settings from the `AWS_*` environment variables.
     pub fn to(place: &str) -> Result<Self, String> {
         let folder = match place.split_once("://") {
             None => place,
@@ -53,7 +53,7 @@ impl Export {
         Ok(Self { store: Box::new(store), prefix: Path::default() })
     }
 
-    /// Starts its thread. Returns the count of volumes that are known to be there.
+    /// Starts the export thread. Returns a counter of the volumes known to be at the destination.
     pub fn start(self, archiver: Arc<Archiver>) -> Result<Arc<AtomicUsize>, String> {
         let exported = Arc::new(AtomicUsize::new(0));
         let (count, mut done) = (Arc::clone(&exported), BTreeSet::new());
@@ -73,7 +73,7 @@ impl Export {
 
     async fn copy(&self, folder: &Folder, volume: &Volume) -> Result<(), String> {
         let path = self.prefix.clone().join(format!("{}.parquet", volume.digest));
-        // A key that may only write is refused here, and writes the same bytes again.
+        // With write-only credentials this HEAD request fails, and the same bytes are uploaded again.
         if self.store.head(&path).await.is_ok_and(|there| there.size == volume.bytes) {
             return Ok(());
         }

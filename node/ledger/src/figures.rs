@@ -1,9 +1,9 @@
-//! A row's numbers as a flat list: the columns of a volume, and what queries add up.
+//! A row's counters as a flat array. They are the numeric columns of a volume, which queries sum.
 
 use tollgate_ratelimit::ledger::rows::Change;
 use tollgate_ratelimit::{Row, Usage};
 
-/// The columns' names, for ever.
+/// The column names. They are part of the file format and must never change.
 pub(crate) const NAMES: [&str; 28] = [
     "requests",
     "estimated_requests",
@@ -34,12 +34,12 @@ pub(crate) const NAMES: [&str; 28] = [
     "correction_total_tokens",
     "correction_cost_nano_usd",
 ];
-/// Where the three kinds of usage begin.
+/// The first column of the actual, the estimated and the unknown usage.
 const USAGES: [usize; 3] = [5, 11, 17];
-/// Where corrections begin.
+/// The first correction column.
 const CORRECTIONS: usize = 23;
 
-/// A number for each column. Sums saturate.
+/// One value per numeric column. Sums saturate.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Figures(pub(crate) [i64; NAMES.len()]);
 
@@ -60,7 +60,7 @@ impl Figures {
         Self(all)
     }
 
-    /// What was settled.
+    /// The settled usage and cost, without corrections.
     pub fn row(&self) -> Row {
         let all = self.0.map(i64::unsigned_abs);
         let [requests, estimated_requests, unknown_requests, _, cost_nano_usd, ..] = all;
@@ -81,13 +81,13 @@ impl Figures {
         }
     }
 
-    /// Requests whose cost nobody knows.
+    /// The number of requests whose cost is unknown.
     pub const fn unpriced_requests(&self) -> u64 {
         let [_, _, _, unpriced, ..] = self.0;
         unpriced.unsigned_abs()
     }
 
-    /// What operators added or took away.
+    /// The corrections made by operators.
     pub const fn change(&self) -> Change {
         let [.., requests, input, output, total, cost_nano_usd] = self.0;
         Change { requests, input, output, total, cost_nano_usd }

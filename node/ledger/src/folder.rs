@@ -1,10 +1,10 @@
 //! The volumes on this node's disk.
 //!
 //! ```text
-//! ledger/volumes/<digest>.parquet     what the state names, and nothing else: other programs may sum the folder up
-//! ledger/offered/<digest>.parquet     written or fetched, and not in `volumes` yet
-//! ledger/summaries/<digest>.parquet   made here from the volume, and made again when absent
-//! ledger/rollups/<digest>.parquet     the same of a month's volumes
+//! ledger/volumes/<digest>.parquet     committed volumes only, so that external tools can sum the whole folder
+//! ledger/offered/<digest>.parquet     written or fetched, but not yet moved to `volumes`
+//! ledger/summaries/<digest>.parquet   derived locally from one volume, rebuilt if missing
+//! ledger/rollups/<digest>.parquet     derived locally from a month's volumes, rebuilt if missing
 //! ```
 
 use std::fs::{self, File};
@@ -20,26 +20,26 @@ const VOLUMES: &str = "volumes";
 const OFFERED: &str = "offered";
 const SUMMARIES: &str = "summaries";
 const ROLLUPS: &str = "rollups";
-/// Volumes travel between nodes in pieces of this size.
+/// The chunk size for transferring volumes between nodes.
 const PIECE_BYTES: u64 = 512 << 10;
 
-/// See the module's text. One thread writes rollups, and one the rest.
+/// The ledger folder. One thread writes rollups, and another writes all other files.
 #[derive(Clone, Debug)]
 pub struct Folder(PathBuf);
 
 impl Folder {
-    /// The one in a node's data folder.
+    /// The ledger folder inside a node's data folder.
     pub fn within(data: &Path) -> Self {
         Self(data.join("ledger"))
     }
 
-    /// Where a volume is, if this node has it.
+    /// The path of a committed or offered volume, if this node has it.
     pub fn find(&self, digest: Digest) -> Option<PathBuf> {
-        // It may move between two looks.
+        // Check `VOLUMES` twice, because a commit may move the file between the checks.
         [VOLUMES, OFFERED, VOLUMES].into_iter().map(|part| self.path(part, digest)).find(|path| path.exists())
     }
 
-    /// Where a volume is once it is committed.
+    /// The path of a committed volume.
     pub fn volume(&self, digest: Digest) -> PathBuf {
         self.path(VOLUMES, digest)
     }
@@ -59,7 +59,7 @@ impl Folder {
         })
     }
 
-    /// Removes all others: a further week, or a late volume, gives its month a new one.
+    /// Removes all rollups except `wanted`. A month's rollup is superseded when a week or a late volume is added.
     pub(crate) fn keep_rollups(&self, wanted: &[Rollup]) {
         let files =
             fs::read_dir(self.0.join(ROLLUPS)).into_iter().flatten().flatten().map(|file| file.path());
@@ -68,12 +68,12 @@ impl Folder {
         }
     }
 
-    /// Keeps a file. It survives a power cut when this returns.
+    /// Durably stores an uncommitted volume. The file survives a power failure once this returns.
     pub fn offer(&self, digest: Digest, bytes: &[u8]) -> io::Result<()> {
         self.write(&self.path(OFFERED, digest), bytes)
     }
 
-    /// Moves a file that the state names among the volumes, and makes its summary.
+    /// Moves a committed volume from `offered` to `volumes` and writes its summary.
     pub fn commit(&self, digest: Digest) -> io::Result<()> {
         if !self.volume(digest).exists() {
             rename(&self.path(OFFERED, digest), &self.volume(digest))?;
@@ -89,7 +89,7 @@ impl Folder {
         let _there_may_be_none = fs::remove_dir_all(self.0.join(OFFERED));
     }
 
-    /// A volume's bytes. A file with another digest is set aside, so that it is fetched again.
+    /// Reads a volume and verifies its digest. A damaged file is renamed, so that it is fetched again.
     pub(crate) fn verified(&self, name: Digest) -> io::Result<Vec<u8>> {
         let path = self.find(name).ok_or(io::ErrorKind::NotFound)?;
         let bytes = fs::read(&path)?;
@@ -98,7 +98,7 @@ impl Folder {
         }
         fs::rename(&path, path.with_extension("damaged"))?;
         self.drop_summary(name);
-        Err(io::Error::other("the file is damaged, and is fetched again"))
+        Err(io::Error::other("the file is damaged and will be fetched again"))
     }
 
     pub(crate) fn drop_summary(&self, digest: Digest) {
@@ -131,13 +131,13 @@ impl Folder {
         let partial = self.0.join(partial);
         let file = File::create(&partial)?;
         let written = content(&file).and_then(|()| file.sync_all());
-        // On a full disk, the journal needs the room more.
+        // Remove the partial file: on a full disk, the journal needs the space.
         written.inspect_err(|_| drop(fs::remove_file(&partial)))?;
         rename(&partial, path)
     }
 }
 
-/// Flushes the folders up to the data folder too, since they may be new.
+/// Renames a file and syncs its parent folders up to the data folder, because they may be new.
 fn rename(from: &Path, to: &Path) -> io::Result<()> {
     to.parent().map_or(Ok(()), fs::create_dir_all)?;
     fs::rename(from, to)?;

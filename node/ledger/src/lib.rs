@@ -1,14 +1,14 @@
-//! The ledger beyond the replicated state: its files, the queries over them, and what is told to others.
+//! The parts of the ledger outside the replicated state: files, queries, exports and notifications.
 //!
 //! ```text
 //!  state ─▶ archiver ─▶ volume ─▶ folder ─┬▶ other nodes
 //!    │                                    ├▶ export      a folder, or S3
-//!    ├────────────────────────────────────┴▶ query       who spent what
+//!    ├────────────────────────────────────┴▶ query       usage and cost
 //!    └────▶ survey ─▶ warn                               forecasts, webhooks
-//!  requests ─▶ incidents                                 refused, cut, failed over
+//!  requests ─▶ incidents                                 refused, truncated, failed over
 //! ```
 //!
-//! Everything here blocks, on threads of its own. No request waits for any of it.
+//! This crate uses blocking calls on dedicated threads. Client requests never wait for it.
 
 pub mod archiver;
 pub mod cluster;

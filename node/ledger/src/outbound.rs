@@ -1,5 +1,5 @@
-//! Calls to what an operator named: object stores, webhooks, collectors. They use the TLS and the proxies that calls to
-//! providers use. Errors name the host alone, since a webhook's path is often its secret.
+//! HTTP calls to operator-configured services: object stores, webhooks and collectors. They use the same TLS and proxy
+//! settings as calls to providers. Errors include only the host, because a webhook's path is often a secret.
 
 use std::error::Error;
 use std::time::Duration;
@@ -16,26 +16,26 @@ use tollgate_upstream::connect::{Connector, Reach};
 const MOST_ANSWER_BYTES: usize = 8 << 20;
 const POST_WITHIN: Duration = Duration::from_secs(10);
 
-/// An address that takes JSON.
+/// An HTTP endpoint that accepts JSON.
 pub struct Receiver {
     uri: Uri,
     headers: HeaderMap,
 }
 
 impl Receiver {
-    /// Checks the address.
+    /// Validates the URL.
     pub fn new(url: &str, mut headers: HeaderMap) -> Result<Self, String> {
         let uri =
             url.trim().parse::<Uri>().ok().filter(|uri| matches!(uri.scheme_str(), Some("http" | "https")));
         let uri = uri.filter(|uri| uri.authority().is_some_and(|host| !host.as_str().contains('@')));
         headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
         Ok(Self {
-            uri: uri.ok_or("expected a URL with http:// or https://, and without a user name")?,
+            uri: uri.ok_or("expected an http:// or https:// URL without a user name")?,
             headers,
         })
     }
 
-    /// Posts, and blocks until it is answered. Not for a runtime's thread.
+    /// Sends a POST request and blocks until the response arrives. Must not be called on an async runtime thread.
     pub fn post(&self, json: String) -> Result<StatusCode, String> {
         let mut request = Request::new(Bytes::from(json));
         *request.method_mut() = Method::POST;
@@ -49,7 +49,7 @@ pub(crate) fn runtime() -> Result<Runtime, String> {
     tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
-        .map_err(|error| format!("no runtime: {error}"))
+        .map_err(|error| format!("cannot start the async runtime: {error}"))
 }
 
 pub(crate) async fn call(request: Request<Bytes>, within: Duration) -> Result<Response<Bytes>, String> {
@@ -63,6 +63,6 @@ pub(crate) async fn call(request: Request<Bytes>, within: Duration) -> Result<Re
     };
     let answer = tokio::time::timeout(within, exchange)
         .await
-        .map_err(|_| format!("{host}: no answer within {within:?}"))?;
+        .map_err(|_| format!("{host}: no response within {within:?}"))?;
     answer.map_err(|error| format!("{host}: {}", error.source().unwrap_or(&*error)))
 }

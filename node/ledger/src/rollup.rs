@@ -1,6 +1,6 @@
-//! A rollup: a month's volumes summed over time, so that a query by callers reads a user's month once and not each hour of it.
-//! Each node makes its own, and answers the same without them. Volumes near a month's ends are left out, so that a rollup lies
-//! within the month of any time zone.
+//! Rollups sum a month's volumes over time, so that a query by caller reads one row per user and month instead of one
+//! per hour. Each node builds its own, and query results are the same without them. Volumes near a month boundary are
+//! excluded, so that a rollup lies within the month in every time zone.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,22 +14,23 @@ use crate::folder::{Folder, digest};
 use crate::query::Period;
 use crate::threads::{gently, repeat};
 
-/// Time zones are up to so many hours behind UTC, and ahead of it.
+/// The maximum number of hours that a time zone is behind and ahead of UTC.
 const ZONES: (u32, u32) = (12, 14);
-/// So many rows are summed at a time. A month with fewer is read fast enough as it is. Fewer in tests.
+/// The number of rows summed at a time (smaller in tests). A month with fewer rows needs no rollup.
 pub(crate) const PART_ROWS: usize = if cfg!(test) { 5_000 } else { 500_000 };
 const WEEK_HOURS: u32 = 7 * 24;
 const ROUND: Duration = Duration::from_secs(10);
 
-/// See the module's text.
+/// The time range and the volumes that one rollup file covers.
 pub(crate) struct Rollup {
-    /// Made of its volumes' digests.
+    /// The digest of the volumes' digests.
     pub(crate) name: Digest,
     pub(crate) hours: (u32, u32),
     pub(crate) volumes: BTreeSet<Digest>,
 }
 
-/// Those that there should be of these volumes: of large months, and of the whole weeks of one that is not over.
+/// The rollups that should exist for `volumes`: one per large month. For an unfinished month, it covers only complete
+/// weeks.
 pub(crate) fn wanted(volumes: &[Volume]) -> Vec<Rollup> {
     let newest = volumes.iter().map(|volume| volume.end_hour).max().unwrap_or(0);
     let mut months: BTreeMap<(u32, u32), (u64, BTreeSet<Digest>)> = BTreeMap::new();
@@ -52,14 +53,14 @@ pub(crate) fn wanted(volumes: &[Volume]) -> Vec<Rollup> {
     large.map(|(hours, (_, volumes))| Rollup { name: name(&volumes), hours, volumes }).collect()
 }
 
-/// Starts the thread that makes them.
+/// Starts the thread that builds rollups.
 pub(crate) fn start(archiver: Arc<Archiver>) -> Result<(), String> {
     let mut failed = BTreeSet::new();
     repeat("rollups", ROUND, move || {
         let (folder, all) = (&archiver.setup.folder, wanted(&archiver.archive().volumes));
         for rollup in all.iter().rev().filter(|rollup| rollup.is_due(folder)) {
             if !failed.contains(&rollup.name) {
-                // A damaged volume is fetched again. After any other failure, the next start tries anew.
+                // A damaged volume is fetched again. Any other failure is retried only after a restart.
                 gently(|| {
                     rollup
                         .volumes

@@ -1,4 +1,4 @@
-//! How the buckets of the current windows stand: for metrics, forecasts and warnings.
+//! Scans the buckets of the current windows for metrics, forecasts and warnings.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -15,30 +15,30 @@ use tollgate_ratelimit::window::Window;
 
 use crate::cluster::Cluster;
 
-/// So many buckets are looked at while nothing is applied.
+/// The number of buckets read per hold of the state lock.
 const PIECE: u32 = 2_000;
-/// The scarcest buckets are so many of one budget at most, …
+/// The maximum number of buckets per budget that `most_used` returns.
 const MOST_OF_ONE: usize = 10;
-/// … and so many in all.
+/// The maximum total number of buckets that `most_used` returns.
 const MOST: usize = 200;
 
-/// One bucket.
+/// The status of one bucket.
 #[derive(Clone, Debug)]
 pub struct Standing {
-    /// Its budget.
+    /// The bucket's budget.
     pub budget: Arc<Budget>,
-    /// Its name, and its window's end.
+    /// The end of the bucket's window, and the bucket's name.
     pub bucket: Watched,
-    /// Its window.
+    /// The bucket's window.
     pub window: Span,
-    /// What is spent. Of a rolling window, what has not come back yet.
+    /// The amount spent. For a rolling window, the amount not yet refilled.
     pub spent: Amount,
-    /// What may be spent. Of a rolling window, its burst.
+    /// The limit. For a rolling window, the burst size.
     pub allowed: Amount,
 }
 
 impl Standing {
-    /// Of a bucket as the ledger shows it.
+    /// Builds the status from the ledger's view of a bucket.
     pub fn of(budget: &Arc<Budget>, view: &BucketView) -> Self {
         let (spent, allowed) = match &budget.window {
             Window::Rolling(rolling) => (view.missing, rolling.burst),
@@ -55,28 +55,29 @@ impl Standing {
         }
     }
 
-    /// The share that is spent.
+    /// The spent share of the limit, in millionths.
     pub fn millionths(&self) -> u128 {
         (u128::from(self.spent) * 1_000_000).checked_div(self.allowed.into()).unwrap_or(1_000_000)
     }
 
-    /// Whether it limits a rate. Those are meant to fill up, so nobody is warned of them.
+    /// Whether the bucket is a rate limit. Rate limits are expected to be reached, so they trigger no warnings.
     pub fn is_rate(&self) -> bool {
         matches!(self.budget.window, Window::Rolling(_)) || self.window.end.since(self.window.start) < HOUR_MS
     }
 
-    /// How it was spent, as far as it was sampled.
+    /// The sampled spending history.
     pub fn burn(&self, cluster: &Cluster) -> Burn {
         cluster.look(|state| state.history().warnings.burns.get(&self.bucket).cloned()).unwrap_or_default()
     }
 
-    /// Where that leads.
+    /// Forecasts spending from `burn`. Returns `None` for a rate limit.
     pub fn forecast(&self, burn: &Burn) -> Option<Forecast> {
         burn.forecast(self.window, (clock::stamp(), self.spent), self.allowed).filter(|_| !self.is_rate())
     }
 }
 
-/// Visits every bucket, and returns the scarcest: first that of each budget, then each one's second, and so on.
+/// Visits every bucket and returns those closest to their limit: first the fullest of each budget, then the second
+/// fullest, and so on.
 pub fn scarcest(cluster: &Cluster, mut visit: impl FnMut(&Standing)) -> Vec<Standing> {
     let (now, mut budgets): (Timestamp, BTreeMap<BudgetId, _>) = cluster.look(|state| {
         let wanted = state.quota().budgets().filter(|(_, budget)| !budget.is_away());

@@ -1,14 +1,14 @@
-//! Threads for work that may take long.
+//! Background threads for long-running work.
 
 use std::time::{Duration, Instant};
 
-/// Requests get about nine tenths of a core that both want.
+/// The nice increment. Under CPU contention, request threads get about 90% of a core.
 const NICER_BY: i32 = 10;
-/// After failures, the pause doubles up to this.
+/// After each failure, the delay doubles up to this limit.
 const LONGEST_PAUSE: Duration = Duration::from_secs(8);
 const LOG_EVERY: Duration = Duration::from_mins(1);
 
-/// Runs `round` for as long as the process lives. Failures are logged once a minute.
+/// Spawns a thread that calls `tick` repeatedly until the process exits. Failures are logged at most once a minute.
 pub fn repeat(
     name: &'static str,
     pause: Duration,
@@ -27,20 +27,21 @@ pub fn repeat(
         }
     };
     let started = std::thread::Builder::new().name(name.to_owned()).spawn(run);
-    started.map(drop).map_err(|error| format!("no thread for {name}: {error}"))
+    started.map(drop).map_err(|error| format!("cannot spawn the {name} thread: {error}"))
 }
 
-/// Does `work` at a low priority, and waits for it. It must not take the state's lock: others would wait at its priority.
+/// Runs `work` on a low-priority thread and waits for it. `work` must not take the state lock, which would cause
+/// priority inversion.
 pub(crate) fn gently<T: Send>(work: impl FnOnce() -> Result<T, String> + Send) -> Result<T, String> {
     std::thread::scope(|scope| {
         let thread = std::thread::Builder::new().name("ledger".to_owned()).spawn_scoped(scope, || {
-            // Elsewhere it would be the whole process's priority.
+            // On other systems, `nice` would lower the priority of the whole process.
             if cfg!(target_os = "linux") {
                 let _it_works_at_any_priority = rustix::process::nice(NICER_BY);
             }
             work()
         });
-        let thread = thread.map_err(|error| format!("no thread: {error}"))?;
-        thread.join().map_err(|_panic| "work on a volume broke off; the node's log says why".to_owned())?
+        let thread = thread.map_err(|error| format!("cannot spawn a thread: {error}"))?;
+        thread.join().map_err(|_panic| "a ledger thread panicked; see the node's log".to_owned())?
     })
 }

@@ -1,7 +1,8 @@
-//! Watches budgets. The leader samples the scarcest buckets, records crossings in the state, and delivers them to the webhook.
+//! Budget warnings. The leader samples the fullest buckets, records threshold crossings in the replicated state and
+//! delivers them to the webhook.
 //!
-//! A strict budget seldom reaches 100 %: it refuses when its rest is too small for a request. So a bucket past 80 % also
-//! counts as used up once a node has refused for it.
+//! A strict budget rarely reaches 100%, because it refuses a request that exceeds the remaining balance. A bucket at
+//! 80% or more therefore also counts as exhausted once it has caused a refusal on any node.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -23,19 +24,19 @@ use crate::threads;
 
 const ROUND: Duration = Duration::from_secs(1);
 const SAMPLE_EVERY: Duration = Duration::from_mins(1);
-/// After a look at all buckets, the thread rests so many times as long.
+/// After scanning all buckets, the thread sleeps for this multiple of the scan time.
 const REST: u32 = 20;
-/// Crossings in one proposal, and buckets that are remembered to have refused.
+/// The limit on crossings per proposal, and on tracked buckets that caused a refusal.
 const MOST_AT_ONCE: usize = 1_000;
-/// The ledger has heard of what was spent before a refusal by then.
+/// How long a refusal is tracked. Spending from before the refusal reaches the ledger within this time.
 const REFUSED_FOR: Duration = Duration::from_secs(6);
 
-/// Buckets for which this node has just refused requests.
+/// Buckets that recently caused a refusal on this node.
 #[derive(Default)]
 pub struct Exhausted(Mutex<BTreeMap<BucketName, Instant>>);
 
 impl Exhausted {
-    /// A request was refused since the bucket has too little left.
+    /// Records that a request was refused because the balance of `bucket` was insufficient.
     pub fn note(&self, bucket: &BucketName) {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if all.len() < MOST_AT_ONCE && !all.contains_key(bucket) {
@@ -62,7 +63,7 @@ impl Exhausted {
     }
 }
 
-/// Starts the threads.
+/// Starts the sampling thread and, if a webhook is set, the warning and delivery threads.
 pub fn start(cluster: Cluster, webhook: Option<Receiver>) -> Result<Arc<Exhausted>, String> {
     let exhausted = Arc::new(Exhausted::default());
     if let Some(webhook) = webhook {
@@ -118,7 +119,8 @@ fn level(standing: &Standing) -> Option<Level> {
     })
 }
 
-/// In order, each until it is taken. If the leader is lost between a call and its record, the next one repeats the same `id`.
+/// Delivers warnings in order, retrying each until it is accepted. If the leader fails before recording a delivery, the
+/// next leader resends the warning with the same `id`.
 fn deliver(cluster: &Cluster, webhook: &Receiver) -> Result<(), String> {
     let next = || {
         cluster.look(|state| {
@@ -131,11 +133,11 @@ fn deliver(cluster: &Cluster, webhook: &Receiver) -> Result<(), String> {
         let status = webhook.post(body.to_string())?;
         match status.as_u16() {
             200..300 => {}
-            // It would never be taken, and would hold up all others.
+            // A retry would never succeed and would block all later warnings.
             400 | 409 | 413 | 422 => {
-                tracing::warn!("the webhook answered {status}, so this warning is dropped: {body}");
+                tracing::warn!("the webhook returned {status}, so this warning is dropped: {body}");
             }
-            _ => return Err(format!("it answered {status}")),
+            _ => return Err(format!("the webhook returned {status}")),
         }
         cluster.record(Record::Delivered(id))?;
     }
@@ -150,7 +152,7 @@ fn body(state: &State, Warning { id: (index, place), at, level }: &Warning) -> V
     let is_money = budget.is_some_and(|budget| budget.unit == Unit::Cost);
     let [used, of] =
         [spent, allowed].map(|amount| if is_money { format_usd(*amount) } else { amount.to_string() });
-    // Chat programs read `<…>` as a link or a mention, and clients choose some names.
+    // Chat applications parse `<…>` as a link or mention, and clients control some of these names.
     let text = format!("Budget {name} for {whom} has reached {percent} %: {used} of {of}")
         .replace('<', "‹")
         .replace('>', "›");

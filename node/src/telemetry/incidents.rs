@@ -1,4 +1,4 @@
-//! Which requests are incidents, and what is kept of them.
+//! Decides which requests are incidents and builds their records.
 
 use tollgate_ledger::incidents::Incident;
 use tollgate_runtime::clock;
@@ -10,7 +10,8 @@ use crate::identity::consumer::key_name;
 /// Messages repeat names that clients choose, so longer texts are truncated.
 const MAX_TEXT_BYTES: usize = 500;
 
-/// None for a request that the first backend answered whole, or until its client left.
+/// Builds the incident for a request. Returns `None` if the first backend served it to the end or until the client
+/// disconnected.
 pub(super) fn of(trail: &Trail) -> Option<Incident> {
     let skipped = skipped(trail);
     let (kind, reason, said) = match trail.end {
@@ -18,9 +19,9 @@ pub(super) fn of(trail: &Trail) -> Option<Incident> {
         End::Whole | End::ClientGone => ("failed_over", trail.setbacks.first()?.reason, ""),
         End::Refused(reason) => ("refused", reason, &*trail.said),
         End::Landed => ("cut", trail.end.name(), &*trail.said),
-        End::UpstreamCut => ("cut", trail.end.name(), "the backend broke off its answer"),
-        End::UpstreamBroken => ("cut", trail.end.name(), "the backend sent what can't be read"),
-        End::TimedOut => ("cut", trail.end.name(), "a time limit of the route passed"),
+        End::UpstreamCut => ("cut", trail.end.name(), "the backend's response was cut off"),
+        End::UpstreamBroken => ("cut", trail.end.name(), "the backend sent a malformed response"),
+        End::TimedOut => ("cut", trail.end.name(), "a route timeout expired"),
     };
     let earlier = trail.setbacks.iter().filter(|one| one.message != said).filter_map(|one| {
         Some(format!("{} did not serve: {}", trail.backend_of(one.candidate)?.name, one.message))
@@ -48,12 +49,12 @@ pub(super) fn of(trail: &Trail) -> Option<Incident> {
     })
 }
 
-/// Says so where a lower priority served, and the first was not even tried.
+/// Returns a message if a lower-priority backend served the request and the first backend was not tried.
 fn skipped(trail: &Trail) -> Option<String> {
     let candidates = &trail.rule.as_ref()?.candidates;
     let (first, served) = (candidates.first()?, candidates.get(trail.candidate)?);
     (trail.setbacks.is_empty() && served.priority > first.priority)
-        .then(|| format!("{} did not serve: it failed or was busy a moment ago", first.backend.name))
+        .then(|| format!("{} did not serve: it recently failed or was overloaded", first.backend.name))
 }
 
 pub(super) fn beginning(text: &str) -> &str {

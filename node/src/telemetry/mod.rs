@@ -1,4 +1,4 @@
-//! What the node tells of itself: one access-log line and one set of metrics a request, written when it is over.
+//! Request telemetry: access log, metrics, incidents and traces, recorded when a request ends.
 
 mod access_log;
 pub(crate) mod context;
@@ -21,7 +21,7 @@ use crate::telemetry::context::Trail;
 pub(crate) use access_log::{AccessLog, Sink};
 pub(crate) use traces::SpanIds;
 
-/// Where a request's trail goes.
+/// The telemetry sinks for finished requests.
 pub(crate) struct Telemetry {
     metrics: metrics::Metrics,
     access_log: AccessLog,
@@ -40,12 +40,12 @@ impl Telemetry {
         Ok(Arc::new(Self { metrics, access_log, incidents, traces }))
     }
 
-    /// Begins a request's span if it is traced, and names it in the headers that go upstream.
+    /// Starts a span if the request is traced, and propagates it in the upstream request headers.
     pub(crate) fn begin_span(&self, headers: &mut HeaderMap) -> Option<Box<SpanIds>> {
         self.traces.as_ref()?.begin(headers).map(Box::new)
     }
 
-    /// A request is over.
+    /// Records a finished request.
     pub(crate) fn record(&self, trail: &Trail) {
         self.metrics.record(trail);
         self.access_log.record(trail);
@@ -57,7 +57,7 @@ impl Telemetry {
         }
     }
 
-    /// Writes out what is still buffered.
+    /// Flushes all buffered records.
     pub(crate) fn flush(&self) {
         self.access_log.flush();
         self.incidents.flush();

@@ -1,5 +1,5 @@
-//! The leader's part: it takes rows through the steps of
-//! [`tollgate_cluster::state::archive`]. A new leader goes on from what the state says.
+//! Closes volumes on the leader by moving rows through the steps of [`tollgate_cluster::state::archive`]. A new leader
+//! resumes from the replicated state.
 
 use std::collections::BTreeSet;
 
@@ -14,14 +14,14 @@ use crate::cluster::{Cluster, Question};
 use crate::threads::gently;
 use crate::volume;
 
-/// A table of so many rows is closed before its day is over. This bounds memory and snapshots.
+/// A table with this many rows is closed before its day ends. This bounds memory use and snapshot size.
 pub const VOLUME_ROWS: usize = 250_000;
-/// A day is closed so long after its end, when most requests that began in it are booked.
+/// Delay between the end of a day and closing it, so that most requests that started on that day are recorded.
 const GRACE_MS: u64 = 5 * 60 * 1_000;
 
 #[derive(Default)]
 pub(super) struct Closer {
-    /// The day on which the table was found to have no older rows.
+    /// The last day on which the table was found to have no rows from earlier days.
     clean_on: u32,
 }
 
@@ -48,7 +48,7 @@ impl Closer {
         let (volume, bytes) = gently(|| {
             volume::write(&closing.rows, volumes.len(), &consumers).map_err(|error| error.to_string())
         })?;
-        folder.offer(volume.digest, &bytes).map_err(|error| format!("a volume can't be written: {error}"))?;
+        folder.offer(volume.digest, &bytes).map_err(|error| format!("cannot write volume: {error}"))?;
         step(Step::Offer(volume))
     }
 
@@ -63,7 +63,8 @@ impl Closer {
     }
 }
 
-/// Of the old voters and of the new ones, while they change.
+/// Whether a majority of voters has the file. During a membership change, both the old and the new voter set need a
+/// majority.
 fn is_on_a_majority(cluster: &Cluster, volume: &Volume) -> Result<bool, String> {
     let others =
         cluster.ask::<bool>(&Question::Has(volume.digest))?.into_iter().filter(|one| one.answer == Ok(true));

@@ -1,4 +1,4 @@
-//! Every node's part: it fetches the files that it lacks from any other node, and checks those that it has.
+//! Runs on every node: fetches missing volumes from peers and verifies the local ones.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -11,16 +11,16 @@ use crate::cluster::Question;
 use crate::folder::digest;
 use crate::threads::gently;
 
-/// A round ends after this long, so that a volume that is closing has its turn.
+/// Time limit for starting fetches in one tick, so that closing a volume is not starved.
 const TURN: Duration = Duration::from_secs(3);
-/// So often all files are looked for, and one is checked against its digest.
+/// Interval at which all files are checked for presence and one file is verified against its digest.
 const CHECK_EVERY: Duration = Duration::from_secs(30);
 
 pub(super) struct Fetcher {
     is_lazy: bool,
-    /// How many volumes were looked for.
+    /// The number of volumes already checked for presence.
     seen: usize,
-    /// The numbers of those that are not in place. The newest come first, since most queries are about them.
+    /// Indexes of the missing volumes. The newest are fetched first, because most queries read them.
     wanted: BTreeSet<usize>,
     checked: (usize, Instant),
 }
@@ -51,7 +51,7 @@ impl Fetcher {
                 tracing::warn!("volume {digest}: {error}");
             }
         }
-        // One pass ends before the next begins, so that files which nobody has keep no others from being fetched.
+        // Finish a pass before starting the next, so that files that no node has do not block the others.
         if self.wanted.is_empty() {
             let is_in_place = |digest| folder.volume(digest).exists() && folder.summary(digest).exists();
             self.wanted.extend((self.seen..volumes.len()).filter(|at| !is_in_place(volumes[*at].digest)));
@@ -82,7 +82,8 @@ fn commit(Setup { folder, .. }: &Setup, Volume { digest, .. }: &Volume) -> Resul
     })
 }
 
-/// Only by a current state: a replica that lags does not know that a majority counts on a file.
+/// Removes uncommitted files. Catches up first, because a lagging replica may not know that a file counts toward a
+/// quorum.
 fn sweep(setup: &Setup) {
     if setup.cluster.catch_up().is_ok() {
         let archive = setup.archive();
@@ -94,7 +95,7 @@ fn sweep(setup: &Setup) {
     }
 }
 
-/// Asks nodes that are heard of first, and among them those of this region.
+/// Fetches a volume from a peer. Prefers peers that are visible in gossip and, among those, peers in this region.
 fn fetch(Setup { cluster, folder, .. }: &Setup, volume: &Volume) -> Result<(), String> {
     if folder.find(volume.digest).is_some() {
         return Ok(());
@@ -124,8 +125,8 @@ fn fetch(Setup { cluster, folder, .. }: &Setup, volume: &Volume) -> Result<(), S
         if digest(&bytes) == volume.digest {
             return folder
                 .offer(volume.digest, &bytes)
-                .map_err(|error| format!("a volume can't be written: {error}"));
+                .map_err(|error| format!("cannot write volume: {error}"));
         }
     }
-    Err(format!("no node that answers has volume {}", volume.digest))
+    Err(format!("no reachable node has volume {}", volume.digest))
 }

@@ -1,4 +1,4 @@
-//! Keeps this node's folder as the state says. The leader also closes volumes.
+//! Keeps this node's ledger folder in sync with the replicated state. On the leader, it also closes volumes.
 
 mod close;
 mod fetch;
@@ -17,41 +17,41 @@ use crate::volume::Consumers;
 use crate::{rollup, threads};
 
 const ROUND: Duration = Duration::from_millis(500);
-/// Whoever needs a volume that is not here yet waits so long.
+/// How long a caller waits for a missing volume to be fetched.
 const FETCH_WAIT: Duration = Duration::from_secs(10);
-/// An operator waits so long for a volume to close.
+/// How long an operator's request waits for a volume to close.
 const CLOSE_WAIT: Duration = Duration::from_secs(45);
 const LOOK: Duration = Duration::from_millis(50);
 
-/// What an archiver is started with.
+/// The dependencies and options of an archiver.
 pub struct Setup {
-    /// Its node.
+    /// The handle to the cluster.
     pub cluster: Cluster,
-    /// Its files.
+    /// The local ledger folder.
     pub folder: Folder,
-    /// Whether it fetches volumes only once somebody needs them here.
+    /// Whether to start fetching volumes only when this node first needs one.
     pub is_lazy: bool,
-    /// The consumers of today. None while there is no configuration.
+    /// Returns the current consumers, or `None` while no configuration is loaded.
     pub consumers: Box<dyn Fn() -> Option<Consumers> + Send + Sync>,
 }
 
-/// See the module's text.
+/// Closes, replicates and verifies volumes in the background.
 pub struct Archiver {
-    /// What it works with.
+    /// Its dependencies and options.
     pub setup: Setup,
-    /// Somebody missed a file: all of them are looked for again.
+    /// Set when a caller needs a missing file. Triggers a rescan of all files.
     is_missed: AtomicBool,
 }
 
 impl Archiver {
-    /// Starts its threads.
+    /// Starts the volume and rollup threads.
     pub fn start(setup: Setup) -> Result<Arc<Self>, String> {
         let (mut closer, mut fetcher) = (close::Closer::default(), fetch::Fetcher::new(&setup));
         let archiver = Arc::new(Self { setup, is_missed: AtomicBool::new(false) });
         let own = Arc::clone(&archiver);
         let mut closing = None;
         threads::repeat("volumes", ROUND, move || {
-            // Rows that have left the state are freed here, and not while an entry is applied.
+            // Free the rows of a closed volume on this thread, not while a Raft entry is applied.
             drop(std::mem::replace(&mut closing, own.archive().closing));
             if own.is_missed.swap(false, Ordering::Relaxed) {
                 fetcher.look_again();
@@ -62,12 +62,12 @@ impl Archiver {
         Ok(archiver)
     }
 
-    /// As this node's replica has it.
+    /// The archive state in this node's replica.
     pub fn archive(&self) -> Archive {
         self.setup.archive()
     }
 
-    /// Closes the rows that are booked by now into a volume, and waits for it.
+    /// Closes all rows recorded so far into a volume and waits until it is committed.
     pub fn close(&self) -> Result<(), String> {
         let cluster = &self.setup.cluster;
         let deadline = Instant::now() + CLOSE_WAIT;
@@ -85,20 +85,20 @@ impl Archiver {
             }
             std::thread::sleep(LOOK);
         }
-        Err("the volume is not on a majority of the voters yet; the cluster goes on trying".to_owned())
+        Err("the volume is not on a majority of the voters yet; the cluster keeps retrying".to_owned())
     }
 
-    /// How many volumes this node has, from the first on without a gap.
+    /// The number of consecutive volumes, starting with the first, that this node has.
     pub fn holds(&self) -> usize {
         self.archive().volumes.iter().take_while(|one| self.setup.folder.find(one.digest).is_some()).count()
     }
 
-    /// A part of a file for another node. Empty where there is none.
+    /// Reads a chunk of a volume for a peer. Empty if the chunk cannot be read.
     pub fn piece(&self, digest: Digest, offset: u64) -> Vec<u8> {
         self.setup.folder.piece(digest, offset).unwrap_or_default()
     }
 
-    /// Says why not, if volumes would leave the cluster with this node.
+    /// Checks that this node can leave the cluster. Fails if no other node has as many volumes.
     pub fn may_leave(&self) -> Result<(), String> {
         let here = self.holds();
         if here == 0 {
@@ -109,10 +109,10 @@ impl Archiver {
         if most >= here {
             return Ok(());
         }
-        Err(format!("this node has {here} volumes of the ledger, and no other has more than {most} yet"))
+        Err(format!("this node has {here} ledger volumes, but no other node has more than {most} yet"))
     }
 
-    /// Those of these volumes that are not here, after a wait for them.
+    /// Waits up to `FETCH_TIMEOUT` for `volumes` to be fetched and returns those that are still missing.
     pub(crate) fn missing(&self, mut volumes: Vec<Volume>) -> Vec<Volume> {
         let deadline = Instant::now() + FETCH_WAIT;
         loop {

@@ -1,4 +1,4 @@
-//! Incidents on disk: a file of JSON lines for each hour, named by its number since 1970.
+//! Stores incidents in one JSON Lines file per hour, named by the hour's number since the Unix epoch.
 
 use std::fs::{self, File};
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
@@ -10,11 +10,11 @@ use tollgate_ratelimit::time::HOUR_MS;
 use super::{Finds, Incident, MOST_FOUND, Search};
 
 const KEPT_HOURS: u64 = 30 * 24;
-/// Of all files. The oldest make room.
+/// The size limit for all files together. The oldest files are removed first.
 const MOST_BYTES: u64 = 1 << 30;
-/// Of one, so that a bad hour does not push out the month.
+/// The size limit for one file, so that one bad hour does not evict the whole month.
 const MOST_HOUR_BYTES: u64 = 64 << 20;
-/// Less than other nodes wait for an answer.
+/// Shorter than the timeout of a peer that waits for the result.
 const SEARCH_FOR: Duration = Duration::from_secs(3);
 
 pub(super) struct Files(pub(super) PathBuf);
@@ -26,11 +26,11 @@ impl Files {
             let mut file =
                 File::options().create(true).append(true).open(self.path(some[0].time_ms / HOUR_MS))?;
             if file.metadata()?.len() >= MOST_HOUR_BYTES {
-                return Err(io::Error::other("this hour's file is full"));
+                return Err(io::Error::other("the file for this hour is full"));
             }
             let mut lines = Vec::new();
             for record in some {
-                lines.push(b'\n'); // First, since the line before may be torn.
+                lines.push(b'\n'); // Written first, because the previous line may be incomplete.
                 serde_json::to_writer(&mut lines, record)?;
             }
             file.write_all(&lines)?;
@@ -48,7 +48,7 @@ impl Files {
         }
     }
 
-    /// The hours that have files, with their lengths, the newest first.
+    /// The hour and size in bytes of each file, newest first.
     pub(super) fn hours(&self) -> Vec<(u64, u64)> {
         let files = fs::read_dir(&self.0).into_iter().flatten().flatten().filter_map(|file| {
             let hour: u32 = file.file_name().to_str()?.strip_suffix(".jsonl")?.parse().ok()?;
@@ -59,7 +59,8 @@ impl Files {
         hours
     }
 
-    /// Adds to `found`, from the most promising hour on, until no further hour can have better ones.
+    /// Adds matches to `found`. Reads the best-ranked hours first and stops when no remaining hour can improve the
+    /// result.
     pub(super) fn search(
         &self,
         search: &Search,
@@ -80,11 +81,11 @@ impl Files {
                 break;
             }
             if begun.elapsed() > SEARCH_FOR {
-                incomplete = Some("there is too much to search: name a shorter time".to_owned());
+                incomplete = Some("the search timed out: use a shorter time range".to_owned());
                 break;
             }
             if let Err(error) = self.read(search, (hour, bytes), &mut found) {
-                incomplete = Some(format!("a file can't be read: {error}"));
+                incomplete = Some(format!("cannot read an incident file: {error}"));
             }
             keep_best(search, &mut found);
         }
@@ -92,7 +93,7 @@ impl Files {
     }
 
     fn read(&self, search: &Search, (hour, bytes): (u64, u64), found: &mut Vec<Incident>) -> io::Result<()> {
-        // Lines that lack a word of the patterns need no parsing.
+        // Skip parsing lines that lack a literal word of the patterns.
         let words = search
             .filters
             .iter()

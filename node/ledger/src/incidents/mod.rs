@@ -1,5 +1,6 @@
-//! Requests that were refused, cut or failed over. Each node keeps its own on disk, outside of consensus: a flood of refusals
-//! costs the cluster nothing, and a node without a majority still records why it refuses.
+//! Records requests that were refused, truncated or failed over. Each node stores its own incidents on disk, outside
+//! Raft. A flood of refusals therefore adds no cluster load, and a node without a quorum still records why it refuses
+//! requests.
 
 mod files;
 
@@ -17,77 +18,78 @@ use self::files::Files;
 use crate::query::is_named;
 use crate::threads;
 
-/// A search finds no more. They fit into one answer between nodes.
+/// The maximum number of search results. They fit into one response between nodes.
 pub const MOST_FOUND: usize = 100;
-/// So many a minute of one consumer, reason and budget are kept one by one. The rest are counted in one record.
+/// The number of incidents per minute with the same consumer, reason and budget that are stored individually. The rest
+/// are counted in one record.
 const MOST_ALIKE: u64 = 20;
-/// Records that wait for the disk, and kinds of them in a minute.
+/// The limit on unwritten records, and on distinct (consumer, reason, budget) groups per minute.
 const MOST_WAITING: usize = 20_000;
 const MINUTE_MS: u64 = 60_000;
 const WRITE_EVERY: Duration = Duration::from_secs(1);
 
-/// What happened to one request. Texts are empty where they are not known.
+/// A request that was refused, truncated or failed over. Unknown string values are empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Incident {
-    /// When it ended.
+    /// When the request ended, in milliseconds since the Unix epoch.
     pub time_ms: u64,
     /// `refused`, `cut` or `failed_over`.
     pub kind: String,
-    /// As in the access log.
+    /// The reason code, as in the access log.
     pub reason: String,
-    /// What the client was told, and what was tried before.
+    /// The error message, followed by the errors of earlier attempts.
     pub message: String,
-    /// The answer's status.
+    /// The HTTP status of the response.
     pub status: u16,
-    /// The request's id.
+    /// The request ID.
     pub request_id: String,
-    /// Who called.
+    /// The consumer that sent the request.
     pub consumer: String,
     /// The consumer's team.
     pub team: String,
-    /// The name of the key.
+    /// The name of the API key.
     pub key: String,
-    /// What was asked for.
+    /// The requested model.
     pub model: String,
-    /// The route.
+    /// The matched route.
     pub route: String,
     /// The backend that was called last.
     pub backend: String,
-    /// The budget that had too little.
+    /// The budget whose balance was insufficient.
     pub budget: String,
-    /// For how many requests it stands.
+    /// The number of requests that this record represents.
     pub count: u64,
 }
 
-/// What is looked for. Names may be patterns.
+/// The criteria of an incident search.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Search {
-    /// From this moment on.
+    /// The start of the time range (inclusive).
     pub since_ms: u64,
-    /// Up to this one.
+    /// The end of the time range (exclusive).
     pub until_ms: Option<u64>,
-    /// Those nearest to this moment are wanted, instead of the newest.
+    /// If set, selects the incidents nearest to this time instead of the newest.
     pub near_ms: Option<u64>,
     /// Pairs of one of [`Search::FIELDS`] and a pattern.
     pub filters: Vec<(String, String)>,
 }
 
-/// What one node found.
+/// The search results of one node.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Finds {
-    /// By [`Search::rank`].
+    /// The matches, ordered by [`Search::rank`].
     pub incidents: Vec<Incident>,
-    /// Why there may be others.
+    /// The reason why the results may be incomplete.
     pub incomplete: Option<String>,
 }
 
-/// This node's incidents.
+/// This node's incident store.
 pub struct Incidents {
     waiting: Mutex<Waiting>,
     files: Files,
-    /// Held while records are on their way to the disk. The minute in which old files were last removed.
+    /// Locked while records are written to disk. Holds the minute in which old files were last removed.
     writing: Mutex<u64>,
 }
 
@@ -95,16 +97,17 @@ pub struct Incidents {
 struct Waiting {
     records: Vec<Incident>,
     minute: u64,
-    /// How many of a kind came in this minute, and the record that counts those past the bound.
+    /// Per (consumer, reason, budget): the count in this minute, and the record that aggregates incidents above
+    /// `MAX_SIMILAR`.
     alike: HashMap<[String; 3], (u64, Option<Incident>)>,
     dropped: u64,
 }
 
 impl Search {
-    /// What can be filtered by.
+    /// The fields that can be filtered.
     pub const FIELDS: [&str; 7] = ["consumer", "team", "key", "model", "kind", "reason", "request_id"];
 
-    /// The lowest are wanted most.
+    /// The sort key of an incident at `time_ms`. Lower is better.
     pub fn rank(&self, time_ms: u64) -> u64 {
         self.near_ms.unwrap_or(u64::MAX).abs_diff(time_ms)
     }
@@ -125,7 +128,7 @@ impl Search {
 }
 
 impl Incidents {
-    /// Those in a node's data folder. Starts the thread that writes them.
+    /// Opens the store in a node's data folder and starts its writer thread.
     pub fn start(data: &Path) -> Result<Arc<Self>, String> {
         let incidents = Arc::new(Self::new(data));
         let own = Arc::clone(&incidents);
@@ -137,7 +140,7 @@ impl Incidents {
         Self { waiting: Mutex::default(), files: Files(data.join("incidents")), writing: Mutex::default() }
     }
 
-    /// Keeps one. It never waits for the disk.
+    /// Queues an incident for writing. Never blocks on disk I/O.
     pub fn keep(&self, incident: Incident) {
         let kind = [&incident.consumer, &incident.reason, &incident.budget].map(String::clone);
         let mut waiting = self.waiting();
@@ -157,19 +160,19 @@ impl Incidents {
         }
     }
 
-    /// How many found no room, in memory or on disk.
+    /// The number of incidents dropped because the queue was full or a write failed.
     pub fn dropped(&self) -> u64 {
         self.waiting().dropped
     }
 
-    /// Writes all that waits, before the node ends.
+    /// Writes all pending records. Called at shutdown.
     pub fn flush(&self) {
         if let Err(why) = self.write(clock::unix_ms() + MINUTE_MS) {
             tracing::warn!("incidents: {why}");
         }
     }
 
-    /// Looks on disk, and at what is not written yet.
+    /// Searches both the files and the pending records.
     pub fn search(&self, search: &Search) -> Finds {
         let (unwritten, hours) = {
             let _nothing_moves = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
@@ -198,7 +201,7 @@ impl Incidents {
         }
         self.files.append(&records).map_err(|error| {
             self.waiting().dropped += records.iter().map(|one| one.count).sum::<u64>();
-            format!("some are not kept: {error}")
+            format!("records were dropped after a write error: {error}")
         })
     }
 

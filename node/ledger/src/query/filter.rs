@@ -1,4 +1,4 @@
-//! What queries filter and group by, and which values a name that somebody typed stands for.
+//! The fields that queries filter and group by, and pattern matching on their values.
 
 use std::fmt;
 
@@ -8,22 +8,22 @@ use tollgate_ratelimit::ledger::rows::Column;
 /// A column, or one tag.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Field {
-    /// All of a column.
+    /// A whole column.
     Column(Column),
-    /// The tag of this name.
+    /// The tag with this name.
     Tag(String),
 }
 
-/// Takes rows whose field fits a pattern. `*` stands for any text, and a namespace may be left out.
+/// Selects rows whose field matches a pattern. `*` matches any text, and the namespace may be omitted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Filter {
-    /// What it looks at.
+    /// The field to match.
     pub field: Field,
-    /// Empty for rows that have no value.
+    /// An empty pattern matches rows that have no value.
     pub pattern: String,
 }
 
-/// Whether `namespace/name` is what somebody means by a pattern.
+/// Whether `pattern` matches `namespace/name`. The pattern may omit the namespace.
 pub fn is_named(pattern: &str, full: &str) -> bool {
     match full.split_once('/') {
         Some((_, name)) => matches(pattern, name) || (pattern.contains('/') && matches(pattern, full)),
@@ -32,7 +32,7 @@ pub fn is_named(pattern: &str, full: &str) -> bool {
 }
 
 impl Field {
-    /// `team`, `served-model` or `tag:project`.
+    /// Parses a field name such as `team`, `served-model` or `tag:project`.
     pub fn named(name: &str) -> Option<Self> {
         if let Some(tag) = name.strip_prefix("tag:") {
             return (!tag.is_empty()).then(|| Self::Tag(tag.to_owned()));
@@ -41,7 +41,7 @@ impl Field {
         Column::ALL.into_iter().find(|column| column.name() == name).map(Self::Column)
     }
 
-    /// Where it stands.
+    /// The column that stores this field.
     pub const fn column(&self) -> Column {
         match self {
             Self::Column(column) => *column,
@@ -49,13 +49,13 @@ impl Field {
         }
     }
 
-    /// Its value in the text of its column.
+    /// Extracts this field's value from the text of its column.
     pub(crate) fn value<'a>(&self, text: &'a str) -> &'a str {
         match self {
             Self::Column(Column::Tags) if text == "{}" => "",
             Self::Column(_) => text,
             Self::Tag(name) => {
-                // Neither names nor values have quotes in them.
+                // Tag names and values never contain quotes.
                 let mut quoted = text.split('"').skip(1).step_by(2);
                 let mut pairs = std::iter::from_fn(|| quoted.next().zip(quoted.next()));
                 pairs.find(|(known, _)| known == name).map_or("", |(_, value)| value)
@@ -74,7 +74,7 @@ impl fmt::Display for Field {
 }
 
 impl Filter {
-    /// Whether it takes a row whose column has this text.
+    /// Whether a row with this column text matches.
     pub fn takes(&self, text: &str) -> bool {
         let value = self.field.value(text);
         if self.field.column().has_namespace() {
@@ -84,14 +84,14 @@ impl Filter {
         }
     }
 
-    /// The one text that it takes, if it is only one.
+    /// The matching text, if the filter matches exactly one.
     pub(crate) fn exact(&self) -> Option<&str> {
         let column = self.field.column();
         (column != Column::Tags && !column.has_namespace() && !self.pattern.contains('*'))
             .then_some(&self.pattern)
     }
 
-    /// False only where it takes no text from `least` to `most`.
+    /// False only if no text between `min` and `max` can match.
     pub(crate) fn may_be_within(&self, (least, most): (&[u8], &[u8])) -> bool {
         let head = self.pattern.split('*').next().unwrap_or_default().as_bytes();
         let spans = |least: &[u8], most: &[u8]| head <= most && (least <= head || least.starts_with(head));

@@ -1,4 +1,4 @@
-//! Who spent what: one query over the ledger's table, the rows that are closing, and the volumes. Each row counts once.
+//! Usage and cost queries over the live table, the rows being closed and the volumes. Each row is counted once.
 
 mod filter;
 pub(crate) mod sums;
@@ -22,53 +22,53 @@ use crate::rollup::{self, Rollup};
 use crate::threads::gently;
 use crate::volume::{self, Consumers};
 
-/// So many rows are copied while nothing is applied: less than a millisecond.
+/// The number of rows copied per hold of the state lock. This takes less than a millisecond.
 const PIECE_ROWS: usize = 2_000;
-/// A query with more lines is given up. They take about 600 MB.
+/// A query with more result lines is aborted. This many lines use about 600 MB.
 pub(crate) const MOST_LINES: usize = 2_010_000;
-/// So is one that takes longer.
+/// A query that runs longer is aborted.
 pub const LONGEST: Duration = Duration::from_mins(5);
 const TOO_LARGE: &str =
-    "the query has over 2 million lines or takes over 5 minutes: ask for a shorter time, or group by less";
-/// So many top groups are looked up one by one, where that is needed.
+    "the query exceeds 2 million lines or 5 minutes: use a shorter time range or group by fewer fields";
+/// The largest `top` for which an oversized query is retried one group at a time.
 const FEW_GROUPS: usize = 50;
 
-/// What is asked.
+/// A ledger query.
 #[derive(Clone, Debug)]
 pub struct Query {
-    /// The first hour since 1970, and the first that is not asked for.
+    /// The start (inclusive) and end (exclusive), in hours since the Unix epoch.
     pub hours: (u32, u32),
-    /// A row has to pass all.
+    /// A row must match all filters.
     pub filters: Vec<Filter>,
-    /// What lines are told apart by.
+    /// The fields to group by.
     pub group_by: Vec<Field>,
-    /// And by which stretches of time.
+    /// The calendar period to group by.
     pub period: Option<Period>,
-    /// Where days and months begin.
+    /// The time zone for day and month boundaries.
     pub zone: TimeZone,
-    /// Only so many groups: those that cost most.
+    /// Limits the result to this many groups, those with the highest cost.
     pub top: Option<usize>,
-    /// Whether an answer is wanted though this node lacks volumes.
+    /// Whether to return a result even if this node lacks some volumes.
     pub may_be_partial: bool,
 }
 
-/// What was found.
+/// The result of a query.
 #[derive(Debug)]
 pub struct Found {
-    /// Ordered by their values, then by time.
+    /// The result lines, ordered by group values and then by time.
     pub lines: Vec<Line>,
-    /// Volumes that were left out.
+    /// The number of volumes omitted because this node lacks them.
     pub missing: usize,
-    /// Whether some rows are of whole days or months, and reach beyond what was asked for.
+    /// Whether some rows cover whole days or months and extend beyond the requested range or period.
     pub is_coarse: bool,
 }
 
-/// Why there is no answer.
+/// The reason why a query failed.
 #[derive(Debug)]
 pub enum Unanswered {
-    /// The query is at fault.
+    /// The query exceeds the size or time limit.
     TooLarge(String),
-    /// This node is, for now.
+    /// This node temporarily cannot run the query.
     Unavailable(String),
 }
 
@@ -87,7 +87,7 @@ impl Default for Query {
 }
 
 impl Query {
-    /// Answers it from this node's replica and folder.
+    /// Runs the query on this node's replica and files.
     pub fn run(&self, archiver: &Archiver) -> Result<Found, Unanswered> {
         match self.at_once(archiver) {
             Err(Unanswered::TooLarge(_))
@@ -99,7 +99,8 @@ impl Query {
         }
     }
 
-    /// The top groups of the whole time first, then the periods of each: all users' days would be too many lines.
+    /// Finds the top groups over the whole range, then queries the periods of each group. Grouping all users by day at
+    /// once would produce too many lines.
     fn group_by_group(&self, archiver: &Archiver) -> Result<Found, Unanswered> {
         let (begun, mut found) = (Instant::now(), Self { period: None, ..self.clone() }.at_once(archiver)?);
         for group in std::mem::take(&mut found.lines) {
@@ -110,7 +111,7 @@ impl Query {
             let named = self.group_by.iter().cloned().zip(group.values());
             query.filters.extend(named.map(|(field, value)| Filter { field, pattern: value.to_owned() }));
             let Found { lines, is_coarse, .. } = query.at_once(archiver)?;
-            // As a pattern, a value may stand for others too.
+            // A value used as a pattern may also match other groups.
             found.lines.extend(lines.into_iter().filter(|line| line.values().eq(group.values())));
             found.is_coarse |= is_coarse;
         }
@@ -135,7 +136,7 @@ impl Query {
         let missing = archiver.missing(volumes.clone());
         if let Some(first) = missing.first().filter(|_| !self.may_be_partial) {
             return Err(Unanswered::Unavailable(format!(
-                "this node lacks {} volumes of that time, such as {}: ask again later, ask another node, or take the rest with partial=true (--partial)",
+                "this node lacks {} volumes in the time range, such as {}: retry later, query another node, or accept a partial result with partial=true (--partial)",
                 missing.len(),
                 first.digest
             )));
@@ -172,7 +173,7 @@ impl Query {
             if let Err(why) = volume::scan(&path, self, sums) {
                 let _it_is_made_again = std::fs::remove_file(&path);
                 return Err(Unanswered::Unavailable(format!(
-                    "rollup {} can't be read: {why}; ask again",
+                    "cannot read rollup {}: {why}; retry the query",
                     rollup.name
                 )));
             }
@@ -186,7 +187,8 @@ impl Query {
         Ok(())
     }
 
-    /// The sums of the ledger's table, and the archive that goes with it. None where its rows moved meanwhile.
+    /// Sums the live table and returns the matching archive state. Returns `None` if rows were sealed or folded during
+    /// the read.
     fn table(&self, cluster: &Cluster, consumers: &Consumers) -> Option<(Sums<'_>, Archive)> {
         let version = |state: &State| (state.history().archive.sealed(), state.quota().rows().folded_on());
         let (first, archive) = cluster.look(|state| (version(state), state.history().archive.clone()));
@@ -211,7 +213,7 @@ impl Query {
         volume::scan(&path, self, sums).map_err(|why| {
             folder.drop_summary(*digest);
             let why = folder.verified(*digest).map_or_else(|error| error.to_string(), |_| why.to_string());
-            format!("volume {digest} can't be read: {why}; ask again")
+            format!("cannot read volume {digest}: {why}; retry the query")
         })
     }
 
@@ -220,7 +222,8 @@ impl Query {
         fields.any(|field| field.column().is_personal())
     }
 
-    /// Whether it asks for all of a rollup's time, and does not divide that.
+    /// Whether the query can use a rollup: it needs personal columns, covers the rollup's whole range and does not
+    /// split it into periods.
     fn takes(&self, Rollup { hours: (first, end), .. }: &Rollup) -> bool {
         let is_whole = self.period.is_none_or(|period| *end <= period.around(*first, &self.zone).1);
         self.is_personal() && self.hours.0 <= *first && *end <= self.hours.1 && is_whole

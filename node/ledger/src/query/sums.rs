@@ -1,4 +1,4 @@
-//! The lines of an answer while rows are added to them.
+//! Aggregates rows into the result lines of a query.
 
 use std::cmp::{Ordering, Reverse};
 use std::hash::BuildHasher as _;
@@ -12,39 +12,39 @@ use super::Query;
 use crate::figures::{Figures, NAMES};
 use crate::volume::{Consumers, Flat};
 
-/// Ends each value of a line. No UTF-8 text has this byte.
+/// Terminates each group value of a line. This byte never occurs in UTF-8.
 const END: u8 = 0xff;
 
-/// One line of an answer.
+/// One line of a query result.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Line {
     values: Box<[u8]>,
-    /// Its first hour and the first after it, where the query has a period.
+    /// The start (inclusive) and end (exclusive) hour, if the query groups by period.
     pub hours: (u32, u32),
-    /// The hour in which its newest row begins.
+    /// The start hour of the line's newest row.
     pub last_hour: u32,
-    /// Its sums.
+    /// The summed counters.
     pub figures: Figures,
 }
 
 pub(crate) struct Sums<'q> {
     query: &'q Query,
     heads: Vec<Head>,
-    /// The values of all lines, one after the other.
+    /// The group values of all lines, concatenated.
     values: Vec<u8>,
-    /// Each figure by line. Most are 0 in all rows, and take no room.
+    /// One vector per counter, indexed by line. Most counters are 0 in all rows and allocate nothing.
     figures: [Vec<i64>; NAMES.len()],
     places: HashTable<usize>,
     hasher: DefaultHashBuilder,
-    /// The period that each hour lies in.
+    /// Caches the period that contains each hour.
     periods: HashMap<u32, (u32, u32)>,
-    /// Rows whose lines are looked for next, with their hashes. Their values are in `buffer`.
+    /// Rows awaiting line lookup, with their hashes. Their group values are in `buffer`.
     staged: Vec<(u64, Head)>,
     buffer: Vec<u8>,
     pub(super) is_coarse: bool,
 }
 
-/// A line without its figures.
+/// A line without its counters.
 struct Head {
     values: Range<usize>,
     hours: (u32, u32),
@@ -52,7 +52,7 @@ struct Head {
 }
 
 impl Line {
-    /// One for each field that the query groups by.
+    /// The group values, one per `group_by` field.
     pub fn values(&self) -> impl Iterator<Item = &str> {
         let values = self.values.split_inclusive(|byte| *byte == END);
         values.map(|value| std::str::from_utf8(&value[..value.len() - 1]).unwrap_or_default())
@@ -75,7 +75,7 @@ impl<'q> Sums<'q> {
         }
     }
 
-    /// Adds those that the query asks for. False where there were none to look at.
+    /// Adds the entries that match the query. Returns false if `entries` is empty.
     pub(super) fn add(&mut self, entries: &[Entry], consumers: &Consumers) -> bool {
         for Flat { texts, hours, figures } in entries.iter().map(|entry| consumers.flat(entry)) {
             if self.query.filters.iter().all(|filter| filter.takes(texts[filter.field.column() as usize]))
@@ -90,7 +90,7 @@ impl<'q> Sums<'q> {
         !entries.is_empty()
     }
 
-    /// Takes a row that has passed the filters. False where it is of another time.
+    /// Stages a row that has passed the filters. Returns false if the row is outside the time range.
     pub(crate) fn stage(&mut self, texts: &Texts<'_>, (first, end): (u32, u32)) -> bool {
         let Self { query, staged, hasher, periods, buffer, is_coarse, .. } = self;
         if !query.overlaps((first, end)) {
@@ -114,8 +114,9 @@ impl<'q> Sums<'q> {
         true
     }
 
-    /// The lines of the rows that were staged. A million lines don't fit a cache, and one look-up waits for memory four times in
-    /// a row. So each step is taken for all rows before the next, and their waits overlap.
+    /// Finds or creates the line of each staged row and returns the line indexes. A million lines do not fit in the CPU
+    /// cache, and one lookup causes four dependent cache misses. Each step therefore runs for all rows before the next,
+    /// so that the misses overlap.
     pub(crate) fn place(&mut self) -> Vec<usize> {
         let Self { heads, values, places, hasher, staged, buffer, .. } = self;
         let likely: Vec<_> = staged.iter().filter_map(|(hash, _)| places.find(*hash, |_| true)).collect();
@@ -141,7 +142,7 @@ impl<'q> Sums<'q> {
         lines
     }
 
-    /// Adds to one figure of these lines.
+    /// Adds amounts to one counter of the given lines.
     pub(crate) fn add_figure(&mut self, figure: usize, lines: impl IntoIterator<Item = (usize, i64)>) {
         let sums = &mut self.figures[figure];
         sums.resize(self.heads.len(), 0);
@@ -154,10 +155,10 @@ impl<'q> Sums<'q> {
         self.heads.len()
     }
 
-    /// Ordered by their values, then by time. Of the top groups, the costliest first.
+    /// The lines, ordered by group values and then by time. With `top`, the most expensive group comes first.
     pub(crate) fn lines(&self) -> impl Iterator<Item = Line> {
         let mut order: Vec<usize> = (0..self.count()).collect();
-        order.sort_by(|one, other| self.compare(*one, *other)); // It finds the runs that sorted volumes leave.
+        order.sort_by(|one, other| self.compare(*one, *other)); // A stable sort exploits the runs from sorted volumes.
         if let Some(top) = self.query.top {
             let mut groups: Vec<&[usize]> =
                 order.chunk_by(|one, next| self.values(*one) == self.values(*next)).collect();
@@ -178,7 +179,7 @@ impl<'q> Sums<'q> {
     }
 
     fn compare(&self, one: usize, other: usize) -> Ordering {
-        // With the end of a value as the lowest byte, `a` comes before `ab`.
+        // Map the terminator to the lowest byte, so that `a` sorts before `ab`.
         let lowered = |line| self.values(line).iter().map(|byte| byte.wrapping_add(1));
         lowered(one).cmp(lowered(other)).then(self.heads[one].hours.cmp(&self.heads[other].hours))
     }

@@ -1,4 +1,4 @@
-//! Times as people type and read them. Rows are hours of UTC; an hour belongs to the local day on which it begins.
+//! Time parsing and calendar periods. Rows cover UTC hours, and an hour belongs to the local day on which it starts.
 
 use jiff::civil::{Date, DateTime};
 use jiff::tz::{TimeZone, TimeZoneDatabase};
@@ -6,7 +6,7 @@ use jiff::{Span, Timestamp, Zoned};
 
 const HOUR_S: u64 = 3_600;
 
-/// A stretch of the calendar, the finest first.
+/// A calendar period, ordered from shortest to longest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Period {
     /// An hour.
@@ -18,7 +18,7 @@ pub enum Period {
 }
 
 impl Period {
-    /// The first hour of the period that `hour` lies in, and of the next one.
+    /// The start (inclusive) and end (exclusive) hour of the period that contains `hour`.
     pub(crate) fn around(self, hour: u32, zone: &TimeZone) -> (u32, u32) {
         let day = local(hour, zone).date();
         let (first, last) = match self {
@@ -31,25 +31,26 @@ impl Period {
     }
 }
 
-/// The time zone of this IANA name.
+/// Looks up a time zone by its IANA name.
 pub fn zone(name: &str) -> Result<TimeZone, String> {
     let known = TimeZoneDatabase::bundled().get(name).ok().filter(|zone| !zone.is_unknown());
-    known.ok_or_else(|| format!("time_zone: expected one such as Europe/Berlin or UTC, `{name}` came"))
+    known.ok_or_else(|| format!("time_zone: expected a name such as Europe/Berlin or UTC, got `{name}`"))
 }
 
-/// When an hour begins there.
+/// The start of `hour` in `zone`.
 pub fn local(hour: u32, zone: &TimeZone) -> Zoned {
     Timestamp::from_second(i64::from(hour) * HOUR_S.cast_signed())
         .unwrap_or(Timestamp::MAX)
         .to_zoned(zone.clone())
 }
 
-/// The first hour that begins at this moment or later.
+/// The first hour that starts at or after `at`.
 pub fn hour_from(at: Timestamp) -> u32 {
     u32::try_from(u64::try_from(at.as_second()).unwrap_or(0).div_ceil(HOUR_S)).unwrap_or(u32::MAX)
 }
 
-/// A month, a day or a time, in the zone of `now` unless it says an offset; `today`, `yesterday 14:00`; `7d` for so long ago.
+/// Parses a month, day or time, such as `2026-11`, `today`, `yesterday 14:00` or `7d` (7 days ago). Uses the time zone
+/// of `now` unless the text has an offset.
 pub fn moment(text: &str, now: &Zoned) -> Result<Timestamp, String> {
     let yesterday = now.date().yesterday().unwrap_or(now.date());
     let dated =
@@ -65,7 +66,7 @@ pub fn moment(text: &str, now: &Zoned) -> Result<Timestamp, String> {
     let at = dated.parse::<Timestamp>().ok().or_else(|| civil().or_else(ago).map(|at| at.timestamp()));
     at.filter(|at| *at >= Timestamp::UNIX_EPOCH).ok_or_else(|| {
         format!(
-            "expected a time such as 2026-11, 2026-11-23, 2026-11-23T14:00, yesterday or 7d, `{text}` came"
+            "expected a time such as 2026-11, 2026-11-23, 2026-11-23T14:00, yesterday or 7d, got `{text}`"
         )
     })
 }

@@ -1,7 +1,8 @@
-//! A volume: rows of the ledger as one Parquet file.
+//! A volume stores ledger rows in one Parquet file.
 //!
-//! Rows are sorted by consumer and stand in small row groups, so that a query for one caller reads one group of each file. A
-//! volume's *summary* has the same columns with the callers left empty, and answers all queries that name none.
+//! Rows are sorted by consumer and stored in small row groups, so that a query for one caller reads one group per file.
+//! A volume's *summary* has the same columns with the caller columns empty, and serves all queries that do not use
+//! those columns.
 
 mod read;
 mod write;
@@ -17,34 +18,34 @@ pub use self::write::write;
 pub(crate) use self::write::{rollup, summary};
 use crate::figures::Figures;
 
-/// The text columns come first, then `start`, `until` and `prices`, then the figures.
+/// Column order: the text columns, `start`, `until`, `prices`, then the counters.
 const START: usize = Column::ALL.len();
 const UNTIL: usize = START + 1;
 const FIGURES: usize = START + 3;
 const HOUR_MS: i64 = 3_600_000;
 
-/// The consumers of today by their names. They give a team to rows that were booked without one.
+/// The current consumers by name. They supply the organization, team and user of rows recorded without them.
 #[derive(Debug, Default)]
 pub struct Consumers(HashMap<String, Arc<Consumer>>);
 
-/// A row as volumes have it.
+/// A row in the column layout of a volume.
 #[derive(Clone, Debug)]
 pub(crate) struct Flat<'a> {
     pub(crate) texts: Texts<'a>,
-    /// Its first hour since 1970, and the first after it.
+    /// The start (inclusive) and end (exclusive), in hours since the Unix epoch.
     pub(crate) hours: (u32, u32),
     pub(crate) figures: Figures,
 }
 
 impl Consumers {
-    /// Of a configuration.
+    /// Indexes the consumers of a configuration.
     pub fn new(all: &[Arc<Consumer>]) -> Self {
         Self(all.iter().map(|one| (one.full_name.clone(), Arc::clone(one))).collect())
     }
 
     pub(crate) fn flat<'a>(&'a self, entry: &'a Entry) -> Flat<'a> {
         let mut texts = entry.texts();
-        // Every row with all columns has a route.
+        // Only rows recorded without the detailed columns have no route.
         if texts[Column::Route as usize].is_empty()
             && let Some(known) = self.0.get(texts[Column::Consumer as usize])
         {

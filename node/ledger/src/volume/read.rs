@@ -1,4 +1,4 @@
-//! Parquet to sums. Only what a query needs is decoded: row groups that may match, and the columns that it names.
+//! Aggregates Parquet files. Decodes only the row groups that may match a query and the columns that it uses.
 
 use std::fs::File;
 use std::path::Path;
@@ -15,19 +15,19 @@ use crate::figures::NAMES;
 use crate::query::sums::Sums;
 use crate::query::{Filter, MOST_LINES, Query};
 
-/// The lines of so many rows fit a cache.
+/// The batch size for line lookups. The lines of one batch fit in the CPU cache.
 const STAGED_ROWS: usize = 512;
 
 /// A consumer and an end user.
 pub(crate) type Caller = (ByteArray, ByteArray);
 pub(crate) type Callers<'a> = (Option<&'a Caller>, Option<&'a Caller>);
 
-/// Adds the rows of a volume or a summary that the query asks for.
+/// Adds the matching rows of a volume, summary or rollup to `sums`.
 pub(crate) fn scan(path: &Path, query: &Query, sums: &mut Sums<'_>) -> Result<()> {
     scan_callers(path, query, (None, None), sums)
 }
 
-/// The same for callers from the first of these up to, but without, the second.
+/// Like `scan`, but only for callers from `from` (inclusive) to `until` (exclusive).
 pub(crate) fn scan_callers(
     path: &Path,
     query: &Query,
@@ -38,10 +38,10 @@ pub(crate) fn scan_callers(
     let reader = SerializedFileReader::new(file.try_clone()?)?;
     for (at, group) in reader.metadata().row_groups().iter().enumerate() {
         if group.num_columns() < FIGURES + NAMES.len() {
-            return Err(ParquetError::General("it lacks columns".to_owned()));
+            return Err(ParquetError::General("the file has too few columns".to_owned()));
         }
         if sums.count() > MOST_LINES {
-            break; // The caller gives up.
+            break; // The calling function aborts the query.
         }
         let is_outside = bounds(group.column(Column::Consumer as usize)).is_some_and(|(least, most)| {
             from.is_some_and(|from| most < from.0.data()) || until.is_some_and(|until| until.0.data() < least)
@@ -62,10 +62,10 @@ pub(crate) fn scan_callers(
     Ok(())
 }
 
-/// The caller of each so-manieth row.
+/// Samples the caller of every `step`-th row.
 pub(crate) fn callers(path: &Path, step: usize) -> Result<Vec<Caller>> {
     let (reader, mut some) = (SerializedFileReader::new(File::open(path)?)?, Vec::new());
-    // Copies, so that their pages are freed.
+    // Copy the values, so that their Parquet pages can be freed.
     let own = |value: ByteArray| ByteArray::from(value.data().to_vec());
     for at in 0..reader.num_row_groups() {
         let all = callers_of(&*reader.get_row_group(at)?)?.into_iter();
@@ -132,9 +132,9 @@ fn text(value: &ByteArray) -> &str {
     std::str::from_utf8(value.data()).unwrap_or_default()
 }
 
-/// One for each row of the group.
+/// Reads a column of a row group, one value per row.
 fn values<T: DataType>(group: &dyn RowGroupReader, at: usize) -> Result<Vec<T::T>> {
-    let wrong = || ParquetError::General(format!("column {at} is not that of a volume"));
+    let wrong = || ParquetError::General(format!("column {at} does not match the volume schema"));
     let (rows, mut values) = (usize::try_from(group.metadata().num_rows())?, Vec::new());
     T::get_column_reader(group.get_column_reader(at)?).ok_or_else(wrong)?.read_records(
         rows,

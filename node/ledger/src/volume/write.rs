@@ -1,4 +1,4 @@
-//! Rows to Parquet, one row group at a time.
+//! Writes rows to Parquet, one row group at a time.
 
 use std::fs::File;
 use std::io::Write;
@@ -22,12 +22,12 @@ use crate::folder::digest;
 use crate::query::sums::Sums;
 use crate::query::{Field, MOST_LINES, Period, Query};
 
-/// A query for one caller decodes so many rows of a volume.
+/// The row group size. A query for one caller decodes this many rows per volume.
 const GROUP_ROWS: usize = 8_192;
-/// How often a query for a user reads a row group that does not have them.
+/// The false positive rate of the Bloom filters on the user columns.
 const BLOOM_MISSES: f64 = 0.01;
 
-/// The file of these rows. Its `number` is in it, so that two volumes never have one digest.
+/// Encodes `rows` as a volume. The file includes `number`, so that two volumes never have the same digest.
 pub fn write(rows: &Rows, number: usize, consumers: &Consumers) -> Result<(Volume, Vec<u8>)> {
     let entries = rows.entries(&mut Cursor::default(), usize::MAX);
     let mut sorted: Vec<_> =
@@ -49,7 +49,7 @@ pub fn write(rows: &Rows, number: usize, consumers: &Consumers) -> Result<(Volum
     Ok((volume, bytes))
 }
 
-/// The summary of a volume.
+/// Builds the summary of a volume.
 pub(crate) fn summary(volume: &Path) -> Result<Vec<u8>> {
     let columns = || Column::ALL.into_iter().filter(|column| !column.is_personal());
     let query = Query {
@@ -64,8 +64,8 @@ pub(crate) fn summary(volume: &Path) -> Result<Vec<u8>> {
     file.into_inner()
 }
 
-/// Writes the sums of these volumes over their whole time, by all columns. A row's hour is the last that it has something of.
-/// Callers are taken in ranges of about `part_rows` rows, which bounds the memory.
+/// Writes the sums of `volumes` over their whole time range, grouped by all columns. Each output row has the hour of
+/// its newest input row. Callers are processed in ranges of about `part_rows` rows to bound memory use.
 pub(crate) fn rollup(volumes: &[PathBuf], part_rows: usize, to: &File) -> Result<()> {
     const SAMPLES_A_PART: usize = 512;
     let mut samples = Vec::new();
@@ -82,7 +82,7 @@ pub(crate) fn rollup(volumes: &[PathBuf], part_rows: usize, to: &File) -> Result
         for volume in volumes {
             scan_callers(volume, &query, (from, until), &mut sums)?;
             if sums.count() > MOST_LINES {
-                return Err(ParquetError::General("one caller has too many different rows".to_owned()));
+                return Err(ParquetError::General("one caller has too many distinct rows".to_owned()));
             }
         }
         lines(&mut file, &query, &sums)?;
@@ -128,7 +128,7 @@ fn begin<W: Write + Send>(to: W, number: Option<usize>) -> Result<SerializedFile
             .set_column_bloom_filter_fpp(column.name().into(), BLOOM_MISSES)
             .set_column_bloom_filter_max_ndv(column.name().into(), GROUP_ROWS as u64);
     }
-    // Few of their values come twice.
+    // These columns have few repeated values, so a dictionary does not help.
     for name in [Column::Consumer.name(), Column::User.name(), "cost_nano_usd"] {
         properties = properties.set_column_dictionary_enabled(name.into(), false);
     }
@@ -143,7 +143,7 @@ fn group(
     let mut group = file.next_row_group()?;
     for name in Column::ALL {
         let values = rows.iter().map(|row| match row.texts[name as usize] {
-            "" if name == Column::Tags => "{}", // So that JSON functions take every row.
+            "" if name == Column::Tags => "{}", // Keeps every value valid for JSON functions.
             text => text,
         });
         column::<ByteArrayType>(&mut group, values.map(ByteArray::from))?;
@@ -162,7 +162,7 @@ fn column<T: DataType>(
     values: impl Iterator<Item = T::T>,
 ) -> Result<()> {
     let mut column =
-        group.next_column()?.ok_or_else(|| ParquetError::General("a column too many".to_owned()))?;
+        group.next_column()?.ok_or_else(|| ParquetError::General("more columns than in the schema".to_owned()))?;
     column.typed::<T>().write_batch(&values.collect::<Vec<_>>(), None, None)?;
     column.close()
 }
