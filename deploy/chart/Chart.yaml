@@ -1,8 +1,8 @@
 apiVersion: v2
 name: tollgate
-description: "An AI gateway: one endpoint for all models, with failover, metering and true limits"
+description: "An AI gateway: one endpoint for all models, with failover, metering and cluster-wide budgets"
 type: application
 version: 0.1.0
 appVersion: "0.1.0"
-# The pause before a pod ends is the kubelet's own: nothing in the image could sleep.
+# The preStop hook uses the kubelet's sleep action, because the image has no sleep command.
 kubeVersion: ">=1.30.0-0"

@@ -1,31 +1,32 @@
-# What the chart can be told. values.schema.json says what each may hold.
+# Default values for the Tollgate chart. values.schema.json defines the allowed values.
 
-# Nodes that hold the cluster's state: they vote (up to `voters` of them), keep a volume, and serve.
+# Number of main nodes. Each has a persistent volume and serves traffic. Up to `voters` of them vote in Raft.
 replicas: 3
-# How many vote: 1, 3 or 5. With 3, one node may be lost; with 5, two.
+# Number of Raft voters: 1, 3 or 5. Three voters tolerate one failure, and five tolerate two.
 voters: 3
 
 image:
   repository: tollgate
-  # The chart's appVersion, unless it is said here.
+  # Defaults to the chart's appVersion.
   tag: ""
   pullPolicy: IfNotPresent
   pullSecrets: []
 
-# Instead of the names made from the release's.
+# Override the resource names, which are derived from the release name by default.
 nameOverride: ""
 fullnameOverride: ""
 
-# GatewayClasses of this controller are served; those of others are left alone.
+# Tollgate serves only GatewayClasses with this controller name.
 controllerName: tollgate.dev/gateway
 gatewayClass:
-  # Needs Gateway API's CRDs, which are not this chart's.
+  # Requires the Gateway API CRDs, which this chart does not install.
   create: true
-  # The release's full name, unless it is said here.
+  # Defaults to the release's full name.
   name: ""
 
-# Where clients connect, in clear text and TLS. With targetPort, a port leads to the Gateways with a listener on that port, and to no
-# other; without, to those on port 1975, or, where there is none, to the Gateway whose host the client wants, or else the oldest.
+# The Service for client traffic, plaintext and TLS. A port with `targetPort` routes only to Gateways with a listener on that
+# target port. Other ports route to Gateways with a listener on port 1975. If there is none, they route to the Gateway that
+# matches the request's host, or else to the oldest.
 service:
   type: ClusterIP
   annotations: {}
@@ -36,40 +37,40 @@ service:
     port: 443
 
 admin:
-  # The Secret, of this namespace, with the token of the admin API and of metrics, under the key `token`. Without one, the chart
-  # makes a Secret with a random token, and keeps it over upgrades.
+  # An existing Secret in the release namespace. Its key `token` holds the token for the admin API and metrics.
+  # If empty, the chart generates a random token and keeps it across upgrades.
   existingSecret: ""
 
-# The Secret with the cluster's join token. The first pod of a new cluster writes it; with a token in it, nobody founds another
-# cluster. It stays when the release is uninstalled, as the volumes do: delete both or neither.
+# The Secret for the cluster's join token. The first pod of a new cluster writes the token. While the Secret holds a token, no pod
+# creates a new cluster. Uninstalling keeps the Secret and the volumes: delete both or neither.
 join:
-  # The Secret, of this namespace, if it is not the chart's own.
+  # An existing Secret in the release namespace. If empty, the chart creates one.
   existingSecret: ""
 
-# What a node keeps: its identity, the log, its journal.
+# The persistent volume for each node's data directory, which includes its identity, Raft log and journal.
 storage:
   size: 10Gi
-  # The cluster's default class, unless it is said here.
+  # Defaults to the cluster's default StorageClass.
   className: ""
-  # What becomes of volumes when there are fewer replicas, or none any more: Retain or Delete.
+  # Volume retention policy when the StatefulSet is scaled down or deleted: Retain or Delete.
   whenScaled: Retain
   whenDeleted: Retain
 
-# Where nodes stand, as they are told: voters are spread over regions, and over the zones of one.
+# The region and zone of these nodes. Tollgate spreads voters across regions, and across the zones of each region.
 region: ""
 zone: ""
 
-# Addresses of pods are IPv6.
+# Set to true if pods have IPv6 addresses.
 ipv6: false
 
-# A pod that ends: Services get this long to stop sending to it, …
+# How long a terminating pod waits to be removed from Service endpoints.
 endpointGraceSeconds: 5
-# … then running answers get this long to finish.
+# How long it then waits for in-flight requests to finish.
 drainSeconds: 60
 
-# More arguments of `tollgate run`.
+# Extra arguments for `tollgate run`.
 extraArgs: []
-# More environment, as in a container.
+# Extra environment variables, in the format of a container's `env`.
 extraEnv: []
 
 resources:
@@ -79,12 +80,12 @@ resources:
   limits:
     memory: 2Gi
 
-# At most this many nodes that hold state are away at once by evictions. More would lose the majority.
+# Limits how many main nodes can be evicted at the same time, to keep the quorum.
 podDisruptionBudget:
   create: true
   maxUnavailable: 1
 
-# Pods are spread over these, as far as possible; over nodes and zones by default.
+# Topology spread constraints. By default, pods are spread across Kubernetes nodes and zones where possible.
 topologySpread:
 - topologyKey: kubernetes.io/hostname
   maxSkew: 1
@@ -100,7 +101,7 @@ priorityClassName: ""
 podAnnotations: {}
 podLabels: {}
 
-# Further nodes, for more traffic: they serve from their replica of the state, come and go with the load, and never vote.
+# Optional learner nodes for additional traffic. They serve from their own replica of the state, can be autoscaled, and never vote.
 serving:
   enabled: false
   replicas: 2
@@ -116,33 +117,33 @@ serving:
     enabled: false
     minReplicas: 2
     maxReplicas: 10
-    # Of the CPU that is requested.
+    # Target CPU utilization, as a percentage of the CPU request.
     targetCPUPercent: 70
 
 serviceAccount:
   create: true
-  # The release's full name, unless it is said here.
+  # Defaults to the release's full name.
   name: ""
   annotations: {}
 
 rbac:
-  # What following Kubernetes takes: list and watch of the kinds that are served, patch of their status.
+  # Create a ClusterRole with `list` and `watch` on the supported kinds, and `patch` on their status.
   create: true
-  # Secrets of all namespaces are listed and watched: resources refer to keys in them. Without it, none of them can be used.
+  # Allow `list` and `watch` on Secrets in all namespaces. If false, resources cannot refer to Secrets.
   secrets: true
-  # Pods of all namespaces are listed and watched where InferencePools are installed. Without it, only pools with an endpoint
-  # picker are served, and by nobody while it is silent.
+  # Allow `list` and `watch` on Pods in all namespaces, for InferencePools. If false, a pool needs an endpoint picker
+  # and cannot serve requests while the picker is unavailable.
   pods: true
 
 networkPolicy:
   create: true
-  # Who may connect as a client: `from` of a NetworkPolicy; everybody, if it is empty.
+  # Sources allowed to connect as clients, in the format of a NetworkPolicy's `from`. An empty list allows all sources.
   clients: []
-  # Who may read metrics and use the admin API (which asks for its token all the same): everybody, if it is empty.
+  # Sources allowed to reach metrics and the admin API. The admin token is still required. An empty list allows all sources.
   admin: []
 
 serviceMonitor:
-  # Needs the Prometheus operator's CRDs.
+  # Requires the Prometheus Operator CRDs.
   create: false
   interval: 30s
   labels: {}

@@ -1,7 +1,7 @@
-# Amazon Bedrock: any of its models by Converse, and Claude in Anthropic's own words.
+# Amazon Bedrock: any model through the Converse API, and Claude through Anthropic's Messages API.
 #
-# The keys stand in the environment: AWS_KEY_ID and AWS_SECRET. A node with a role (IRSA, Pod Identity, ECS, EC2) needs none: leave
-# credentialsFile out.
+# Set the credentials in the environment variables AWS_KEY_ID and AWS_SECRET. If the node has an IAM role (IRSA, Pod Identity,
+# ECS, EC2), omit credentialsFile instead.
 apiVersion: gateway.networking.k8s.io/v1
 kind: GatewayClass
 metadata: {name: tollgate}

@@ -1,4 +1,4 @@
-# One door for two providers: models named gpt-* go to OpenAI, claude-* to Anthropic.
+# One endpoint for two providers: gpt-* models are routed to OpenAI, and claude-* models to Anthropic.
 #
 #   export OPENAI_API_KEY=... ANTHROPIC_API_KEY=...
 #   tollgate run -f basic.yaml

@@ -1,5 +1,5 @@
-# Who calls, what each may spend, and what a model of one's own costs. Together with basic.yaml's Gateway and routes, or
-# any others; here with the least that they need.
+# Consumers, budgets, and prices for a self-hosted model. This file includes a minimal Gateway and route.
+# The same resources work with those of basic.yaml or your own.
 apiVersion: gateway.networking.k8s.io/v1
 kind: GatewayClass
 metadata:
@@ -33,7 +33,7 @@ spec:
         value: gpt-5
     backendRefs:
     - name: openai
-    # Where a budget that says NextPriority is used up.
+    # Used when a budget with `onExhausted: NextPriority` is exhausted.
     - name: house
       modelNameOverride: house-small
       priority: 1
@@ -94,12 +94,12 @@ spec:
   labels:
     tier: gold
   apiKeys:
-  # The file holds the key's hash alone: printf %s "$KEY" | sha256sum
+  # Only the key's hash is stored here: printf %s "$KEY" | sha256sum
   - name: laptop
     hash: sha256:ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad
     notAfter: "2030-01-01T00:00:00Z"
 ---
-# Money, by the calendar of a time zone, a bucket a user; on exhaustion the cheaper backend.
+# A cost limit per user, in a calendar window with a time zone. When it is exhausted, requests go to the cheaper backend.
 apiVersion: tollgate.dev/v1alpha1
 kind: Budget
 metadata:
@@ -117,7 +117,7 @@ spec:
   enforcement: strict
   onExhausted: NextPriority
 ---
-# Tokens, at a steady rate.
+# A token rate limit.
 apiVersion: tollgate.dev/v1alpha1
 kind: Budget
 metadata:
@@ -132,7 +132,7 @@ spec:
     rolling: 1m
     burst: 200k
 ---
-# Requests of everybody: counted and shown, never refused.
+# Counts all requests without refusing any.
 apiVersion: tollgate.dev/v1alpha1
 kind: Budget
 metadata:

@@ -1,5 +1,5 @@
-# One model name for clients, two providers behind it. Three of four requests go to gpt-5 and one to gpt-5-mini;
-# when OpenAI fails before its first byte, Anthropic answers.
+# One model name served by two providers. 75% of requests go to gpt-5 and 25% to gpt-5-mini.
+# If OpenAI fails before its first output, the request fails over to Anthropic.
 #
 #   export OPENAI_API_KEY=... ANTHROPIC_API_KEY=...
 #   tollgate run -f failover.yaml
@@ -50,7 +50,7 @@ spec:
       backendRequest: 2m
     streamIdleTimeout: 30s
 ---
-# tollgate.dev Host is short for a Backend with one address; on port 443 it is called over TLS.
+# A tollgate.dev Host is a short form of a Backend with one address. Port 443 uses TLS.
 apiVersion: aigateway.envoyproxy.io/v1beta1
 kind: AIServiceBackend
 metadata:

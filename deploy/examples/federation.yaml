@@ -1,10 +1,13 @@
-# Models at Azure, Google Cloud and Amazon without a secret of theirs: each takes the tokens of an OpenID provider for an identity.
+# Workload identity federation for Azure, Google Cloud and AWS. Each cloud accepts tokens from your OIDC provider,
+# so Tollgate stores no cloud secrets.
 #
 #   export IDP=https://idp.example.com/realms/acme IDP_SECRET=...
 #   tollgate run -f federation.yaml
 #
-# The provider has a client `gateway` with the client credentials grant. Azure: a federated credential of the application names
-# its issuer and subject. Google: a workload identity pool has it as a provider. Amazon: a role trusts it.
+# In the OIDC provider, create a client `gateway` with the client credentials grant. Then configure each cloud:
+# - Azure: add a federated credential with the issuer and subject to the application.
+# - Google Cloud: add the OIDC provider to a workload identity pool.
+# - AWS: create a role that trusts the OIDC provider.
 apiVersion: gateway.networking.k8s.io/v1
 kind: GatewayClass
 metadata: {name: tollgate}
@@ -78,7 +81,7 @@ spec:
     projectName: acme-models
     region: global
     workloadIdentityFederationConfig:
-      projectID: "123456789012"   # the pool's project, by its number
+      projectID: "123456789012"   # the number of the pool's project
       workloadIdentityPoolName: gateways
       workloadIdentityProviderName: idp
       oidcExchangeToken:
@@ -86,7 +89,7 @@ spec:
           provider: {issuer: "${IDP:-https://idp.example.com/realms/acme}"}
           clientID: gateway
           clientSecret: {name: idp}
-      serviceAccountImpersonation: {serviceAccountName: gateway}   # without it: the pool's own principal
+      serviceAccountImpersonation: {serviceAccountName: gateway}   # omit to use the federated principal directly
 ---
 apiVersion: aigateway.envoyproxy.io/v1beta1
 kind: AIServiceBackend

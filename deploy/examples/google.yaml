@@ -1,4 +1,4 @@
-# Gemini and Claude at Google Cloud's Vertex AI, for clients of OpenAI, Anthropic and Gemini alike.
+# Gemini and Claude on Google Cloud Vertex AI, for clients of the OpenAI, Anthropic and Gemini APIs.
 #
 #   export GOOGLE_KEY_FILE="$(cat key.json)" GOOGLE_PROJECT=...
 #   tollgate run -f google.yaml
@@ -67,7 +67,7 @@ spec:
     kind: Host
     name: aiplatform.googleapis.com:443
 ---
-# Project, region and account of both. In a region of its own the host is REGION-aiplatform.googleapis.com.
+# The project, region and service account of both backends. For a regional endpoint, use the host REGION-aiplatform.googleapis.com.
 apiVersion: aigateway.envoyproxy.io/v1beta1
 kind: BackendSecurityPolicy
 metadata:

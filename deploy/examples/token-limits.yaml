@@ -1,5 +1,5 @@
-# Token limits for every tenant, as they are written for Envoy Gateway, kept strictly: what a request may use is held before
-# it is sent. A tenant is who the token says, not what a client writes: the policy puts the claim over the header.
+# Token rate limits per tenant, in Envoy Gateway's format. The tenant comes from the JWT: the SecurityPolicy overwrites
+# the client's header with the claim.
 apiVersion: gateway.networking.k8s.io/v1
 kind: GatewayClass
 metadata:
@@ -136,7 +136,7 @@ spec:
               namespace: io.envoy.ai_gateway
               key: weighted
 ---
-# What the backend itself may be asked for, whoever asks: one of the two buckets must have room.
+# A quota on the backend, across all clients. A request is admitted if at least one of the two buckets has capacity.
 apiVersion: aigateway.envoyproxy.io/v1alpha1
 kind: QuotaPolicy
 metadata:

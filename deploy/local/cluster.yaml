@@ -1,4 +1,4 @@
-# What the three nodes of ./up serve: a model of the provider simulator, two callers with keys, and three budgets.
+# Configuration for the three nodes that ./up starts: one simulated model, two consumers with API keys, and three budgets.
 apiVersion: gateway.networking.k8s.io/v1
 kind: GatewayClass
 metadata:
@@ -66,7 +66,7 @@ metadata:
 stringData:
   apiKey: any-key-will-do
 ---
-# Clients say who they are with these keys: key-of-alice, key-of-bob. Only their hashes are kept (printf %s KEY | sha256sum).
+# The API keys are key-of-alice and key-of-bob. Only their hashes are stored (printf %s KEY | sha256sum).
 apiVersion: tollgate.dev/v1alpha1
 kind: Consumer
 metadata:
@@ -91,7 +91,7 @@ spec:
   - name: laptop
     hash: sha256:808a1d81b5de08d72083995df738947d519d230a20c236003268f0f4b65ee475
 ---
-# The whole organisation: never more than this in a day, over all nodes, whatever fails.
+# A strict daily token limit for the organization, shared by all nodes.
 apiVersion: tollgate.dev/v1alpha1
 kind: Budget
 metadata:
@@ -105,7 +105,7 @@ spec:
     every: day
   enforcement: strict
 ---
-# Each user: a steady rate, and a little at once.
+# A rate limit per user, with a small burst.
 apiVersion: tollgate.dev/v1alpha1
 kind: Budget
 metadata:
@@ -120,7 +120,7 @@ spec:
     rolling: 1m
     burst: 2k
 ---
-# Money is counted and refuses nobody.
+# Tracks cost per user without refusing requests.
 apiVersion: tollgate.dev/v1alpha1
 kind: Budget
 metadata:

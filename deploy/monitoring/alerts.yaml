@@ -1,4 +1,4 @@
-# Alert rules for Prometheus: name this file under rule_files. One job scrapes one cluster.
+# Prometheus alerting rules. Add this file to rule_files. The rules assume one scrape job per Tollgate cluster.
 groups:
 - name: tollgate
   rules:
@@ -11,65 +11,65 @@ groups:
     expr: max by (job, budget, bucket) (tollgate_budget_spent{kind="quota"} / tollgate_budget_limit) >= 0.99
     labels: {severity: critical}
     annotations:
-      summary: "Budget {{ $labels.budget }} for {{ $labels.bucket }} is used up."
+      summary: "Budget {{ $labels.budget }} for {{ $labels.bucket }} is exhausted."
   - alert: TollgateBudgetWillNotLast
     expr: max by (job, budget, bucket) (tollgate_budget_forecast / tollgate_budget_limit) > 1
     for: 30m
     labels: {severity: warning}
     annotations:
-      summary: "Budget {{ $labels.budget }} for {{ $labels.bucket }} runs out before its window ends."
+      summary: "Budget {{ $labels.budget }} for {{ $labels.bucket }} is forecast to run out before its window ends."
   - alert: TollgateBackendFails
     expr: sum by (job, gen_ai_backend) (rate(gen_ai_server_request_duration_count{error_type!=""}[5m]))
       / sum by (job, gen_ai_backend) (rate(gen_ai_server_request_duration_count[5m])) > 0.2
     for: 10m
     labels: {severity: warning}
     annotations:
-      summary: "Over a fifth of the answers of {{ $labels.gen_ai_backend }} do not come whole."
+      summary: "More than 20% of responses from {{ $labels.gen_ai_backend }} are failed or incomplete."
   - alert: TollgateNoLeader
     expr: tollgate_raft_leader == 0
     for: 1m
     labels: {severity: critical}
     annotations:
-      summary: "{{ $labels.instance }} knows no leader."
+      summary: "{{ $labels.instance }} has no known Raft leader."
   - alert: TollgateNodeMissing
     expr: max by (job) (tollgate_gossip_missing) > 0
     for: 5m
     labels: {severity: warning}
     annotations:
-      summary: "{{ $value }} nodes are not heard of."
+      summary: "{{ $value }} nodes are unreachable."
   - alert: TollgateJournalFails
     expr: tollgate_journal_fails > 0
     for: 1m
     labels: {severity: critical}
     annotations:
-      summary: "The disk of {{ $labels.instance }} is full or broken."
+      summary: "Journal writes fail on {{ $labels.instance }}. The disk is full or faulty."
   - alert: TollgateConfigProblems
     expr: max by (job) (tollgate_config_problems) > 0
     for: 10m
     labels: {severity: warning}
     annotations:
-      summary: "The configuration has problems. See tollgate status."
+      summary: "The configuration has errors. Run tollgate status."
   - alert: TollgateLedgerNotClosing
     expr: max by (job) (tollgate_ledger_rows) > 750000
     for: 10m
     labels: {severity: critical}
     annotations:
-      summary: "Rows do not leave memory. See tollgate volume list and the log of the leader."
+      summary: "Ledger rows are not being written to volumes. Check tollgate volume list and the leader's log."
   - alert: TollgateVolumesMissing
     expr: tollgate_ledger_volumes_missing > 0
     for: 30m
     labels: {severity: warning}
     annotations:
-      summary: "{{ $labels.instance }} lacks {{ $value }} volumes."
+      summary: "{{ $labels.instance }} is missing {{ $value }} ledger volumes."
   - alert: TollgateExportBehind
     expr: tollgate_ledger_volumes_unexported > 0
     for: 30m
     labels: {severity: warning}
     annotations:
-      summary: "{{ $labels.instance }} has not exported {{ $value }} volumes."
+      summary: "{{ $labels.instance }} has not exported {{ $value }} ledger volumes."
   - alert: TollgateWebhookFails
     expr: max by (job) (tollgate_budget_warnings_waiting) > 0
     for: 10m
     labels: {severity: warning}
     annotations:
-      summary: "{{ $value }} warnings wait for the budget webhook."
+      summary: "{{ $value }} budget alerts are waiting for webhook delivery."

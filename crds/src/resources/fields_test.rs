@@ -12,7 +12,7 @@ use crate::resources::OWN_GROUP;
 const INTRODUCTION: &str = "\
 # Resource fields
 
-The fields under `spec` of Tollgate's and Envoy AI Gateway's resources. An asterisk marks a required field. Files may use [shorter forms](configure.md#what-may-be-left-out).
+The fields under `spec` of Tollgate's and Envoy AI Gateway's resources. An asterisk marks a required field. Files may use [shorter forms](configure.md#short-forms).
 This page is generated from the schemas: `UPDATE_GOLDEN=1 cargo test -p tollgate-crds fields`.
 ";
 

@@ -1,10 +1,10 @@
-{{/* Names, labels, and what pods of both kinds have in common. */}}
+{{/* Names and labels shared by all templates. */}}
 
 {{- define "tollgate.name" -}}
 {{ default .Chart.Name .Values.nameOverride | trunc 40 | trimSuffix "-" }}
 {{- end }}
 
-{{/* Names of pods are made from it, and end up in names of hosts: 63 characters with what follows. */}}
+{{/* Truncated so that pod hostnames, which add a suffix, stay within 63 characters. */}}
 {{- define "tollgate.fullname" -}}
 {{- if .Values.fullnameOverride -}}
 {{ .Values.fullnameOverride | trunc 40 | trimSuffix "-" }}

@@ -1,5 +1,5 @@
 {{/*
-A pod of nodes. Given: root (the chart's context), component, resources.
+The pod template of both StatefulSets. Arguments: root (the chart context), component, resources.
 */}}
 {{- define "tollgate.pod" -}}
 {{- $root := .root -}}
@@ -25,7 +25,7 @@ spec:
   {{- with $values.priorityClassName }}
   priorityClassName: {{ . }}
   {{- end }}
-  # Besides both pauses: what was spent is told, leadership handed over, the log closed.
+  # Both waits, plus 30 s to report usage, transfer leadership and close the Raft log.
   terminationGracePeriodSeconds: {{ add $values.endpointGraceSeconds $values.drainSeconds 30 }}
   securityContext:
     runAsNonRoot: true
@@ -35,7 +35,7 @@ spec:
     fsGroupChangePolicy: OnRootMismatch
     seccompProfile:
       type: RuntimeDefault
-    # Gateways name ports such as 80: whoever runs the pod may open them.
+    # Lets the non-root user bind Gateway listener ports below 1024, such as 80.
     sysctls:
     - name: net.ipv4.ip_unprivileged_port_start
       value: "0"
@@ -97,7 +97,7 @@ spec:
       protocol: UDP
     - name: admin
       containerPort: 1064
-    # A node that joins opens its admin port once it is let in: nothing is asked of it before.
+    # A joining node can be slow to open its admin port. The other probes start after this one succeeds.
     startupProbe:
       httpGet:
         path: /healthz

@@ -11,7 +11,7 @@ metadata:
   {{- end }}
 {{- end }}
 ---
-# The join token: which cluster this is, and who founded it.
+# Access to the join token Secret, which identifies the cluster and the node that created it.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -41,7 +41,7 @@ subjects:
 {{- if .Values.rbac.create }}
 {{- $name := printf "%s-%s" .Release.Namespace (include "tollgate.fullname" .) }}
 ---
-# What following Kubernetes takes, and nothing else: the kinds of `tollgate crds` and of others that are served.
+# The minimum permissions to watch the supported kinds and update their status.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

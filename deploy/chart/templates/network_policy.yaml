@@ -1,5 +1,5 @@
 {{- if .Values.networkPolicy.create }}
-# What may come in. What goes out is not limited: providers are anywhere.
+# Restricts ingress only. Egress is unrestricted because providers can have any address.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -29,7 +29,7 @@ spec:
     from:
       {{- toYaml . | nindent 6 }}
     {{- end }}
-  # Nodes among themselves.
+  # Traffic between nodes.
   - ports:
     - port: cluster
     - port: gossip

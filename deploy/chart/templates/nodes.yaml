@@ -1,4 +1,4 @@
-# The nodes that hold the cluster's state. Their names and volumes stay theirs.
+# The main nodes, which can vote. Each has a stable name and a persistent volume.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -9,7 +9,7 @@ metadata:
 spec:
   serviceName: {{ include "tollgate.peers" . }}
   replicas: {{ .Values.replicas }}
-  # All at once in the beginning; an update takes one after the other, and waits until each is ready.
+  # Pods start in parallel. A rolling update replaces one pod at a time and waits until it is ready.
   podManagementPolicy: Parallel
   updateStrategy:
     type: RollingUpdate

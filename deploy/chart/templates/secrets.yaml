@@ -1,5 +1,5 @@
 {{- if not .Values.join.existingSecret }}
-# Empty: the founder of the cluster writes the join token into it. It stays as long as the volumes may.
+# Created empty. The node that creates the cluster writes the join token here. Like the volumes, it is kept on uninstall.
 apiVersion: v1
 kind: Secret
 metadata:

@@ -1,4 +1,4 @@
-# For clients: every node that is ready.
+# Client traffic, sent to all ready nodes.
 apiVersion: v1
 kind: Service
 metadata:
@@ -23,7 +23,7 @@ spec:
     {{- end }}
   {{- end }}
 ---
-# For the nodes themselves: its name has the addresses of all of them, ready or not, and newcomers ask there.
+# Peer discovery for joining nodes. The name resolves to all pods, including those that are not ready.
 apiVersion: v1
 kind: Service
 metadata:
@@ -44,7 +44,7 @@ spec:
     protocol: UDP
     targetPort: gossip
 ---
-# For operators and metrics.
+# The admin API and metrics.
 apiVersion: v1
 kind: Service
 metadata:

@@ -1,5 +1,5 @@
 {{- if .Values.serving.enabled }}
-# Nodes beside those. They are members too, and must not forget what they spent: each keeps a small volume.
+# Learner nodes. They are cluster members and must keep their usage records across restarts, so each has a small volume.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -14,7 +14,7 @@ spec:
   {{- end }}
   podManagementPolicy: Parallel
   minReadySeconds: 5
-  # The volume of a node that was scaled away is its own again when it comes back.
+  # A pod that is scaled down reuses its volume when it is scaled up again.
   persistentVolumeClaimRetentionPolicy:
     whenScaled: Retain
     whenDeleted: {{ .Values.storage.whenDeleted }}
