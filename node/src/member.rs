@@ -64,9 +64,7 @@ impl Member {
         let metrics = self.node.metrics();
         let voters: Vec<u64> = metrics.membership_config.membership().voter_ids().collect();
         if voters == [self.node.id()] {
-            return Err(
-                "this node is the only voter: promote another node before it leaves".to_owned()
-            );
+            return Err("this node is the only voter: promote another node before it leaves".to_owned());
         }
         self.leaves.send_replace(true); // A node that is still starting reads this later.
         Ok(())

@@ -158,7 +158,8 @@ impl Node {
         let (prometheus, gauges) = (metrics.handle(), metrics.gauges());
         let (tasks, background) = (Tasks::default(), Tasks::default());
         let count = std::thread::available_parallelism().map_or(1, usize::from);
-        let workers = Workers::start(count).map_err(|error| format!("cannot start the worker threads: {error}"))?;
+        let workers =
+            Workers::start(count).map_err(|error| format!("cannot start the worker threads: {error}"))?;
         let config = Config::default();
         let store = Arc::new(Store::new(Arc::clone(&member), config::offered()));
         let upstreams = upstreams(settings, count, &member);

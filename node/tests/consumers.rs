@@ -116,7 +116,7 @@ async fn consumers_alone_guard_what_the_environment_makes() {
     gateway.send(&ask.header("authorization", "Bearer abc")).await.expect(200);
 
     let ready = gateway.admin.send(&Ask::get("/readyz")).await.expect(200).text().to_owned();
-    assert!(ready.starts_with("ready\n") && ready.contains("1 end soon"), "{ready}");
+    assert!(ready.starts_with("ready\n") && ready.contains("1 expired or expiring soon"), "{ready}");
     assert!(!ready.contains("default/a"), "whoever asks needs no token: {ready}");
     assert_eq!(gateway.shown("/v1/status").await["ending"][0]["what"], "key default/a/b");
 }

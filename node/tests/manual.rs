@@ -23,6 +23,7 @@ fn root() -> PathBuf {
 /// Each page, with its text.
 fn pages() -> Vec<(PathBuf, String)> {
     let manual = std::fs::read_dir(root().join("deploy/docs")).unwrap().map(|entry| entry.unwrap().path());
+    let manual = manual.filter(|path| path.extension().is_some_and(|extension| extension == "md"));
     let mut all: Vec<PathBuf> = manual.chain([root().join("README.md")]).collect();
     all.sort();
     all.into_iter().map(|path| (path.clone(), std::fs::read_to_string(path).unwrap())).collect()

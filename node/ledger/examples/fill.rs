@@ -79,7 +79,9 @@ fn book(cluster: &Cluster, day: u32, users: u32) -> Done {
     let incarnation = cluster.node().home().incarnation();
     let opened = write(Command::OpenSession { node: NodeId(cluster.node().id()), incarnation })?;
     let Applied::Quota(outcomes) = opened else { return Err("cannot open a session".into()) };
-    let [Outcome::SessionOpened { session, .. }] = outcomes[..] else { return Err("cannot open a session".into()) };
+    let [Outcome::SessionOpened { session, .. }] = outcomes[..] else {
+        return Err("cannot open a session".into());
+    };
     for (sequence, first) in (1..).zip((0..users).step_by(BATCH_ROWS)) {
         let rows = (first..users).take(BATCH_ROWS).map(|at| row(day, at, users)).collect();
         write(Command::Batches(vec![Batch { session, sequence, items: Vec::new(), rows }]))?;

@@ -97,8 +97,9 @@ impl Cluster {
     /// Sends a request to all peers and collects their responses.
     pub fn ask<T: DeserializeOwned>(&self, question: &Question) -> Result<Vec<Answered<T>>, String> {
         let heard = self.wait(self.node().inquiry().clone().ask(question.bytes(), WITHIN))?;
-        let read =
-            |bytes: Bytes| serde_json::from_slice(&bytes).map_err(|_| "the node runs another version".to_owned());
+        let read = |bytes: Bytes| {
+            serde_json::from_slice(&bytes).map_err(|_| "the node runs another version".to_owned())
+        };
         let all = heard.into_iter().map(|one| Answered {
             node: one.node,
             name: one.name,

@@ -29,10 +29,7 @@ impl Receiver {
             url.trim().parse::<Uri>().ok().filter(|uri| matches!(uri.scheme_str(), Some("http" | "https")));
         let uri = uri.filter(|uri| uri.authority().is_some_and(|host| !host.as_str().contains('@')));
         headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
-        Ok(Self {
-            uri: uri.ok_or("expected an http:// or https:// URL without a user name")?,
-            headers,
-        })
+        Ok(Self { uri: uri.ok_or("expected an http:// or https:// URL without a user name")?, headers })
     }
 
     /// Sends a POST request and blocks until the response arrives. Must not be called on an async runtime thread.

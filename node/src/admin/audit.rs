@@ -71,7 +71,9 @@ pub(super) fn acted(admin: &Admin, path: &str, by: String) {
 /// Handles `/v1/audit`.
 pub(super) async fn list(Call { admin, uri, .. }: Call) -> JsonResult<AuditLog> {
     let cluster = &admin.gateway.history.cluster;
-    cluster.catch_up().map_err(|why| ApiError::unavailable(format!("cannot read the latest state: {why}")))?;
+    cluster
+        .catch_up()
+        .map_err(|why| ApiError::unavailable(format!("cannot read the latest state: {why}")))?;
     let mut all: Vec<Arc<Audited>> = cluster.look(|state| {
         let given = state.quota().adjustments().filter_map(|booked| given(state.quota(), booked));
         state.history().audit.iter().cloned().chain(given.map(Arc::new)).collect()
@@ -102,9 +104,7 @@ fn filter(all: &mut Vec<Arc<Audited>>, query: Option<&str>) -> Result<usize, Str
             "limit" => limit = question::count(name, value)?,
             "time_zone" => {}
             _ => {
-                return Err(format!(
-                    "expected resource, by, since, until, time_zone or limit, got `{name}`"
-                ));
+                return Err(format!("expected resource, by, since, until, time_zone or limit, got `{name}`"));
             }
         }
     }

@@ -259,7 +259,9 @@ fn taken(applied: &Applied) -> Result<(), ApiError> {
 /// Lists the manual adjustments, oldest first.
 pub(super) async fn log(Call { admin, .. }: Call) -> JsonResult<AdjustmentLog> {
     let member = &admin.gateway.member;
-    caught_up(member).await.map_err(|why| ApiError::unavailable(format!("cannot read the latest state: {why}")))?;
+    caught_up(member)
+        .await
+        .map_err(|why| ApiError::unavailable(format!("cannot read the latest state: {why}")))?;
     let entries = member.node.replica().look(|state| {
         let ledger = state.quota();
         ledger.adjustments().map(|booked| shown(ledger, booked)).collect()

@@ -119,8 +119,8 @@ fn follow(
     let rule = rule(snapshot, call, headers);
     told.route = rule.map(|rule| {
         let guard = rule.access.as_ref().filter(|access| access.jwt.is_some() || access.api_keys.is_some());
-        let note =
-            guard.map(|_| "a SecurityPolicy protects this route; its API keys and tokens are not checked here");
+        let note = guard
+            .map(|_| "a SecurityPolicy protects this route; its API keys and tokens are not checked here");
         MatchedRoute {
             route: rule.route.to_string(),
             gateway: rule.gateway.to_string(),

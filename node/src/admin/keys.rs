@@ -112,9 +112,9 @@ impl KeyWish {
             |key: &ResourceKey| key.kind == "Consumer" && key.namespace == namespace && key.name == name;
         let held = holdings.iter().find(|(key, _)| is_it(key)).map(|(_, held)| &held.entry.written);
         let mut object = match held {
-            Some(written) => {
-                written.as_written().ok_or_else(|| ApiError::unprocessable("the stored Consumer is invalid"))?
-            }
+            Some(written) => written
+                .as_written()
+                .ok_or_else(|| ApiError::unprocessable("the stored Consumer is invalid"))?,
             None if self.add.is_some() && self.end.is_none() => json!({
                 "apiVersion": "tollgate.dev/v1alpha1", "kind": "Consumer",
                 "metadata": {"namespace": namespace, "name": name}, "spec": {},
@@ -143,7 +143,10 @@ impl KeyWish {
                 add["limitedTo"] = limits.clone();
             }
             if keys.iter().any(|key| key["name"] == add["name"]) {
-                return Err(ApiError::unprocessable(format!("{} already has a key with that name", self.consumer)));
+                return Err(ApiError::unprocessable(format!(
+                    "{} already has a key with that name",
+                    self.consumer
+                )));
             }
             keys.push(add);
         }

@@ -275,8 +275,10 @@ pub(super) async fn snapshot(Call { admin, .. }: Call) -> JsonResult<SnapshotWri
         sleep(LOOK).await;
     }
     if written() < applied {
-        let why =
-            format!("no snapshot includes entry {applied} after {} s; see the node's log", SNAPSHOT.as_secs());
+        let why = format!(
+            "no snapshot includes entry {applied} after {} s; see the node's log",
+            SNAPSHOT.as_secs()
+        );
         return Err(ApiError::unavailable(why));
     }
     Ok(Json(SnapshotWritten { node: member.node.id(), entry: written() }))

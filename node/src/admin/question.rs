@@ -62,9 +62,8 @@ pub(super) fn valid_hours(query: Option<&str>) -> Result<Option<u32>, String> {
             return Err(format!("expected valid_hours, got `{name}`"));
         }
         let number = value.parse().ok().filter(|hours| *hours > 0);
-        hours = Some(
-            number.ok_or_else(|| format!("valid_hours: expected a positive integer, got `{value}`"))?,
-        );
+        hours =
+            Some(number.ok_or_else(|| format!("valid_hours: expected a positive integer, got `{value}`"))?);
     }
     Ok(hours)
 }

@@ -59,7 +59,7 @@ pub(super) struct ResourceStatus {
     source: String,
     at: Location,
     revision: u64,
-    /// `good`, `rejected`, or `rejected: the last valid version serves`.
+    /// `good`, `rejected`, or `rejected: the last good version serves`.
     status: &'static str,
     problems: Vec<ConfigProblem>,
     /// The resource as it was written, without secrets.
@@ -156,7 +156,8 @@ async fn read(body: RequestBody, query: Option<&str>) -> Result<Body, ApiError> 
     let name = file.map_or_else(|| "api".to_owned(), |(_, file)| file);
     let bytes =
         body.bytes(MOST_BYTES).await.map_err(|why| ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, why))?;
-    let malformed = |why: &dyn std::fmt::Display| ApiError::bad_request(format!("invalid request body: {why}"));
+    let malformed =
+        |why: &dyn std::fmt::Display| ApiError::bad_request(format!("invalid request body: {why}"));
     if kind == WRITTEN {
         return serde_json::from_slice(&bytes).map(Body::Written).map_err(|error| malformed(&error));
     }
@@ -244,7 +245,8 @@ fn done(revision: u64, edits: &Edits, options: ChangeOptions) -> Json<ChangeResu
 
 fn rejected(problems: &[Problem]) -> ApiError {
     let lines: Vec<String> = problems.iter().map(|one| format!("\n{one}")).collect();
-    ApiError::unprocessable(format!("nothing was changed because of these problems:{}", lines.concat())).with_problems(problems)
+    ApiError::unprocessable(format!("nothing was changed because of these problems:{}", lines.concat()))
+        .with_problems(problems)
 }
 
 pub(super) async fn list(Call { admin, uri, .. }: Call) -> JsonResult<ResourceList> {
@@ -293,7 +295,7 @@ fn shown(active: &Active, key: &ResourceKey, held: &Held) -> ResourceStatus {
     let is_rejected = problems.iter().any(|one| one.severity == Severity::Rejected);
     let status = match (is_rejected, held.entry.good.is_some()) {
         (false, _) => "good",
-        (true, true) => "rejected: the last valid version serves",
+        (true, true) => "rejected: the last good version serves",
         (true, false) => "rejected",
     };
     let written = &held.entry.written;

@@ -131,6 +131,7 @@ impl RequestBody {
 
     pub(super) async fn json<T: DeserializeOwned>(self) -> Result<T, ApiError> {
         let bytes = self.bytes(MAX_JSON_BYTES).await.map_err(ApiError::bad_request)?;
-        serde_json::from_slice(&bytes).map_err(|error| ApiError::bad_request(format!("invalid request body: {error}")))
+        serde_json::from_slice(&bytes)
+            .map_err(|error| ApiError::bad_request(format!("invalid request body: {error}")))
     }
 }

@@ -37,7 +37,8 @@ fn explain(asked: &Explain) -> Result<ExitCode, String> {
         ]);
         ask(&look.ask, Method::GET, &format!("/v1/incidents?{query}"))?
     };
-    let answer: Value = serde_json::from_str(&text).map_err(|error| format!("invalid admin API response: {error}"))?;
+    let answer: Value =
+        serde_json::from_str(&text).map_err(|error| format!("invalid admin API response: {error}"))?;
     if let Some(why) = answer["unmatched"][0].as_str() {
         return Err(why.to_owned());
     }

@@ -74,7 +74,9 @@ fn replace(ask: &Ask, old: &str, until: Timestamp) -> Result<String, String> {
 /// Generates a key and returns it with its hash.
 fn fresh() -> Result<(String, String), String> {
     let mut bytes = [0; BYTES];
-    SystemRandom::new().fill(&mut bytes).map_err(|_| "the system's random number generator failed".to_owned())?;
+    SystemRandom::new()
+        .fill(&mut bytes)
+        .map_err(|_| "the system's random number generator failed".to_owned())?;
     let key = format!("{PREFIX}{}", hex::encode(bytes));
     let hash = format!("sha256:{}", hex::encode(digest(&SHA256, key.as_bytes())));
     Ok((key, hash))

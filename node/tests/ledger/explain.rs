@@ -34,7 +34,7 @@ async fn any_node_says_why_and_who_also_after_a_restart() {
     let rows = [
         (&*at,                                           0, "budget: Budget default/trial, node: node-1"),
         (&*request,                                      0, "default/anthropic did not serve"),
-        ("explain --team search --kind cut",             0, "broke off"),
+        ("explain --team search --kind cut",             0, "response was cut off"),
         ("explain --consumer bob --at 2020-01-01",       0, "No matching request"),
         ("explain --consumer bobby",                     1, "no consumer matches"),
         ("explain --key sk-alice --model shaky",         0, "priority 1: gpt-5-mini at default/openai"),

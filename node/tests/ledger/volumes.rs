@@ -93,11 +93,11 @@ async fn a_learner_fetches_on_demand_and_a_lost_volume_is_never_a_smaller_sum() 
     (0..3).for_each(|place| company.cluster.kill(place));
     let (volumes, backup) =
         (company.cluster.data(3).join("ledger/volumes"), company.cluster.data(3).join("backup"));
-    assert_eq!(eventually(company.node(3), "node leave", "no other has more than 0").await.0, 1);
+    assert_eq!(eventually(company.node(3), "node leave", "no other node has more than 0").await.0, 1);
     fs::rename(&volumes, &backup).unwrap();
     let (whole, partial) = tokio::join!(
         eventually(company.node(3), "ledger --replica", "lacks 1 volumes"),
-        eventually(company.node(3), "ledger --replica --partial", "1 volumes are left out"),
+        eventually(company.node(3), "ledger --replica --partial", "1 volumes are excluded"),
     );
     assert_eq!((whole.0, partial.0), (1, 0));
     fs::rename(&backup, &volumes).unwrap();
